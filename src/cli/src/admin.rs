@@ -3,29 +3,25 @@
 use std::fs::File;
 use std::io::{self, IsTerminal, Read, Write};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use quorate_guest::settings::Config;
 use quorate_guest::state::DeviceConfig;
-use quorate_node::admin::{AdminError, Client};
+use quorate_node::admin::Client;
 use quorate_protocol::log::{Act, Button};
 
 use super::operator::OperatorArgs;
 use super::{Exit, Failure};
 use crate::output::print;
-use crate::waiting::seconds;
-
-const LOOK_EVERY: Duration = Duration::from_millis(25);
-/// A node that has just started, switched or fallen behind follows the log again within this time.
-const FOLLOWS_WITHIN: Duration = Duration::from_secs(10);
+use crate::values::seconds;
 
 /// Which node to ask.
 #[derive(Debug, Clone, Default, Args)]
 pub(super) struct SocketArgs {
     /// The node's admin socket [default: from the settings]
     #[arg(long, value_name = "PATH")]
-    socket: Option<PathBuf>,
+    pub(super) socket: Option<PathBuf>,
 }
 
 /// Arguments of `reset`.
@@ -85,7 +81,7 @@ impl ButtonArgs {
     }
 
     pub(super) fn press_at(&self, socket: &Path, button: Button) -> Result<(), Failure> {
-        let signer = self.operator.signer(socket)?;
+        let signer = self.operator.key().signer(socket)?;
         let order = signer.map(|mut signer| signer.sign(Act::Press(button)));
         Ok(Client::connect(socket)?.press(button, order)?)
     }
@@ -105,26 +101,6 @@ impl SocketArgs {
         match &self.socket {
             Some(socket) => Ok(socket.clone()),
             None => Ok(config()?.admin.socket),
-        }
-    }
-}
-
-/// Asks a node about the `subject`, which it knows only while it follows the log, and gives it time to catch up.
-pub(super) fn ask_soon<T>(subject: &str, ask: impl Fn() -> Result<T, AdminError>) -> Result<T, Failure> {
-    let begun = Instant::now();
-    loop {
-        match ask() {
-            Err(error) if error.is_unknown_request() => {
-                let what = format!("the version that runs the machine cannot tell {subject}");
-                return Err(Failure::new(Exit::Config, what, "run `quorate upgrade` first"));
-            }
-            Err(AdminError::Refused(_)) if begun.elapsed() < FOLLOWS_WITHIN => std::thread::sleep(LOOK_EVERY),
-            Err(AdminError::Refused(why)) => {
-                let what = format!("this node does not know {subject}: {why}");
-                let fix = "`quorate status` says why; if the guest runs, use another host";
-                return Err(Failure::new(Exit::Temporary, what, fix));
-            }
-            answer => return Ok(answer?),
         }
     }
 }

@@ -2,7 +2,6 @@
 
 mod mend;
 pub(super) mod restore;
-mod settings;
 
 use std::io::ErrorKind;
 use std::num::NonZeroUsize;
@@ -18,6 +17,7 @@ use quorate_guest::explain::rfc3339;
 use quorate_guest::recovery::restore::Plan;
 use quorate_guest::settings::Config;
 use quorate_history::Event;
+use quorate_manage::backup::{Gathered, chosen, gather};
 use quorate_node::admin::{self, NodeState};
 use quorate_node::node::scheduling::yield_to_others;
 use serde::Serialize;
@@ -131,7 +131,7 @@ pub(super) fn backup(arguments: &BackupArgs, file: impl Fn() -> Result<PathBuf, 
 }
 
 fn make(arguments: &BackupArgs, directory: &Path, file: &Path) -> Result<(), Failure> {
-    let config = crate::in_force::settings(file)?.in_force;
+    let config = quorate_manage::in_force::settings(file)?.in_force;
     check_directory(directory)?;
     let state = admin::client::status(&config.admin.socket).map(|status| NodeState::from(status.readiness));
     if !arguments.force && !matches!(state, Ok(NodeState::Ready | NodeState::Draining | NodeState::EdgeUnfit)) {
@@ -143,7 +143,7 @@ fn make(arguments: &BackupArgs, directory: &Path, file: &Path) -> Result<(), Fai
     let copy = &Directory::of(&config.state_dir, &config.cluster.machine);
     wait_for_checkpoint(&config);
     wait_for_hardware(&config, copy)?;
-    let (texts, files) = settings::gather(file, &config)?;
+    let Gathered { texts, files, of_root } = gather(file, &config)?;
     let origin = Origin {
         machine: &config.cluster.machine,
         node: &config.node,
@@ -153,7 +153,7 @@ fn make(arguments: &BackupArgs, directory: &Path, file: &Path) -> Result<(), Fai
         files,
     };
     let backups = Backups::create(directory)?;
-    let (taken, mut removed) = take(&backups, (&origin, &config), arguments.keep)?;
+    let (taken, mut removed) = take(&backups, (&origin, &config, &of_root), arguments.keep)?;
     post(
         file,
         Event::Backup {
@@ -193,18 +193,19 @@ fn verify(backups: &Backups, names: &[String]) -> Vec<Option<BackupError>> {
     let progress = progress("reading the backups", 0);
     let faults = backups.verify(names, |bytes| progress.inc(bytes));
     progress.finish_and_clear();
-    let proved = |(fault, name): (Option<_>, &String)| fault.or_else(|| restore::prove(backups, name).err());
+    let proved =
+        |(fault, name): (Option<_>, &String)| fault.or_else(|| quorate_manage::restore::prove(backups, name).err());
     faults.into_iter().zip(names).map(proved).collect()
 }
 
 /// Makes a backup. If it replaces an older one, all of it is read from the medium, also what it shares with that.
 fn take_one(
     backups: &Backups,
-    (origin, config): (&Origin<'_>, &Config),
+    (origin, config, of_root): (&Origin<'_>, &Config, &[PathBuf]),
     keep: Option<NonZeroUsize>,
 ) -> Result<Taken, BackupError> {
     let progress = progress("reading the machine", 0);
-    let taken = backups.take_checked(origin, config, |bytes| progress.inc(bytes));
+    let taken = backups.take_checked(origin, config, of_root, |bytes| progress.inc(bytes));
     progress.finish_and_clear();
     let (taken, count) = (taken?, backups.names()?.len());
     if keep.is_some_and(|keep| count > keep.get())
@@ -219,7 +220,7 @@ fn take_one(
 /// The same. On a full disk, the backups that `keep` would remove afterwards go first, if the newest is sound. Returns their names.
 fn take(
     backups: &Backups,
-    from: (&Origin<'_>, &Config),
+    from: (&Origin<'_>, &Config, &[PathBuf]),
     keep: Option<NonZeroUsize>,
 ) -> Result<(Taken, Vec<String>), Failure> {
     let attempt = || match take_one(backups, from, keep) {
@@ -324,21 +325,6 @@ fn wait_for_hardware(config: &Config, copy: &Directory) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The names of all backups, or only the `wanted` one. There is at least one.
-fn chosen(backups: &Backups, directory: &Path, wanted: Option<&str>) -> Result<Vec<String>, Failure> {
-    let mut names = backups.names()?;
-    let fix = match names.last() {
-        Some(newest) => format!("the newest one is {newest}; `quorate backup list` shows all"),
-        None => "name the directory that `quorate backup` has written".to_owned(),
-    };
-    names.retain(|name| wanted.is_none_or(|wanted| wanted.trim_end_matches(".backup") == name));
-    if names.is_empty() {
-        let what = format!("{} has no backup {}", directory.display(), wanted.unwrap_or("at all"));
-        return Err(Failure::new(Exit::Usage, what, fix));
-    }
-    Ok(names)
-}
-
 fn list(arguments: &LookArgs, verifies: bool) -> Result<(), Failure> {
     let backups = Backups::open(&arguments.directory)?;
     let names = chosen(&backups, &arguments.directory, arguments.name.as_deref())?;
@@ -380,32 +366,4 @@ fn show(all: &[Listed], without_fault: &str) -> String {
         table.add_row([&listed.name, &listed.machine, &entry, &size, state]);
     }
     format!("{}\n", table.trim_fmt())
-}
-
-impl From<BackupError> for Failure {
-    fn from(error: BackupError) -> Failure {
-        let what = error.to_string();
-        match error {
-            BackupError::File { error, .. } if error.kind() == std::io::ErrorKind::InvalidData => {
-                Failure::new(Exit::Data, what, "see docs/how-to/damage.md")
-            }
-            BackupError::File { error, .. } => Failure::of_file(&error, what),
-            BackupError::Damaged { .. } => Failure::new(
-                Exit::Data,
-                what,
-                "`quorate backup verify` shows which backups are sound",
-            ),
-            BackupError::Copy(_) => Failure::new(
-                Exit::Data,
-                what,
-                "run the command as root, or on another host; if all have the damage, see docs/how-to/damage.md",
-            ),
-            BackupError::OtherMachine(_) => Failure::new(Exit::Usage, what, "give each machine a directory of its own"),
-            BackupError::Busy => Failure::new(Exit::Temporary, what, "wait until it has ended"),
-            BackupError::Log(error) => error.into(),
-            BackupError::Occupied => {
-                Failure::new(Exit::Config, what, "name an empty database, or use `quorate db remove`")
-            }
-        }
-    }
 }

@@ -5,13 +5,13 @@ use std::path::PathBuf;
 
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
-use quorate_guest::files::solo::{STEP_NS, Solo, SoloError};
+use quorate_guest::files::solo::{STEP_NS, Solo};
 use quorate_guest::settings::Cluster;
 use quorate_host::clock;
+use quorate_manage::verdict::{Past, judge};
 use quorate_protocol::log::AgreedTime;
 use quorate_protocol::replica::Activity;
 
-use super::verdict::{Past, judge};
 use super::{Exit, Failure};
 
 /// Serial output in which the text is looked for: the end of it.
@@ -143,13 +143,4 @@ fn progress(arguments: &BootArgs) -> ProgressBar {
 
 fn contains(haystack: &[u8], needle: &[u8]) -> bool {
     needle.is_empty() || haystack.windows(needle.len()).any(|window| window == needle)
-}
-
-impl From<SoloError> for Failure {
-    fn from(error: SoloError) -> Failure {
-        match error {
-            SoloError::Config(error) => error.into(),
-            SoloError::Guest(error) => quorate_node::node::NodeError::Guest(error).into(),
-        }
-    }
 }

@@ -22,6 +22,10 @@ use quorate_guest::copy::Directory;
 use quorate_guest::files::disks;
 use quorate_guest::settings::{Config, Disk, Witness};
 use quorate_host::space::Space;
+use quorate_manage::fate::{REMOVED, fate};
+use quorate_manage::install::{check_restored, clear_host};
+use quorate_manage::verdict::{Past, judge_on_host};
+use quorate_manage::waiting::runtime;
 use quorate_node::admin::{self, Status};
 use quorate_node::metrics::kibibytes;
 use quorate_node::web::certificate::SelfSigned;
@@ -31,13 +35,10 @@ use quorate_recorder::site::Site;
 use quorate_recorder::survey::Survey;
 use quorate_store::{self as store, Finding, Missing, Verdict};
 
-use super::verdict::{Past, judge_on_host};
 use super::{Exit, Failure};
 use crate::config::set::MEMORY_MIB;
-use crate::fate::{REMOVED, fate};
-use crate::install::{check_restored, clear_host};
 use crate::output::{findings_table, print, print_json, wrong};
-use crate::waiting::{runtime, seconds};
+use crate::values::seconds;
 
 /// A peer in the same country answers within this time.
 const DIAL_MAX: Duration = Duration::from_secs(2);
@@ -113,7 +114,7 @@ fn findings(arguments: &CheckArgs, site: &Site) -> Result<Vec<Finding>, Failure>
     Ok([
         own,
         events::findings(site, arguments.time_limit),
-        Vec::from_iter(crate::rekey::unfinished(site)),
+        Vec::from_iter(quorate_manage::rekey::unfinished(site)),
     ]
     .concat())
 }
@@ -140,8 +141,8 @@ fn of_node(arguments: &CheckArgs, file: &Path, config: &Config) -> Result<Vec<Fi
     let standing = recovery::standing(config, arguments.time_limit);
     let needs_recovery = standing.as_ref().is_some_and(|it| it.verdict == Verdict::Wrong);
     findings.extend(standing);
-    findings.extend(crate::in_force::unfinished_move(file));
-    let pending = crate::in_force::settings(file)?.pending;
+    findings.extend(quorate_manage::in_force::unfinished_move(file));
+    let pending = quorate_manage::in_force::settings(file)?.pending;
     findings.extend(edits::unapplied(&pending.edits).chain(edits::unapproved(file, &pending.next)));
     findings.extend(network::interfaces(&pending.next));
     if !paths::is_cut_off(config, paths) {

@@ -3,11 +3,11 @@
 use std::fmt::Write as _;
 
 use quorate_guest::settings::Config;
+use quorate_manage::verdict::{Past, judge_on_host};
 use quorate_node::node::check_hooks;
 use quorate_node::screen::Tls;
 use quorate_node::web;
 
-use super::verdict::{Past, judge_on_host};
 use super::{Exit, Failure};
 use crate::output::print;
 

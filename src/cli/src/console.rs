@@ -8,14 +8,15 @@ use std::time::Duration;
 use clap::Args;
 use nix::sys::termios::{OutputFlags, SetArg, Termios, cfmakeraw, tcgetattr, tcsetattr};
 use quorate_guest::settings::Config;
+use quorate_manage::operator::Signer;
 use quorate_node::admin::{CONSOLE_PORT, Client, Input};
 use quorate_protocol::log::Act;
 
 use super::admin::SocketArgs;
-use super::operator::{OperatorArgs, Signer};
+use super::operator::OperatorArgs;
 use super::{Exit, Failure};
 use crate::output::print;
-use crate::waiting::seconds;
+use crate::values::seconds;
 
 /// Ctrl-]: what telnet and virsh use; guests hardly ever need it.
 const ESCAPE: u8 = 0x1d;
@@ -45,6 +46,7 @@ pub(super) fn console(
         true => Hand::Still,
         false => arguments
             .operator
+            .key()
             .signer(&socket)?
             .map_or(Hand::Plain, |signer| Hand::Signs(Box::new(signer))),
     };

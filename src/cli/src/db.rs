@@ -7,14 +7,15 @@ use clap::Subcommand;
 use quorate_guest::copy::holders;
 use quorate_guest::explain::rfc3339;
 use quorate_guest::settings::Config;
+use quorate_manage::recover::last_row;
+use quorate_manage::waiting::runtime;
 use quorate_protocol::log::{CodecError, Entry, LogError};
 use quorate_store::{self as store, Missing, Verdict};
 
 use crate::log::{StoreArgs, Target, verify};
 use crate::migrate::{MigrateArgs, migrate};
 use crate::output::{findings_table, print, wrong};
-use crate::recover::last_row;
-use crate::waiting::{runtime, seconds};
+use crate::values::seconds;
 use crate::{Exit, Failure};
 
 #[derive(Debug, Subcommand)]
@@ -80,7 +81,7 @@ pub(super) fn db(
             ))
         }
         DbCommand::Move(arguments) => super::moving::run(arguments, &settings?, &config()?),
-        DbCommand::Recover(arguments) => super::recover::recover(arguments, &config()?),
+        DbCommand::Recover(arguments) => super::recover::recover(arguments, &Config::at_start(&settings?)?),
         DbCommand::Check { store, json } => {
             let config = (!store.is_named()).then(config).transpose()?;
             let mut target = store.target_of(config.as_ref().map(|config| &config.cluster))?;

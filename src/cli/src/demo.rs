@@ -10,13 +10,11 @@ use clap::builder::ArgPredicate;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, ValueEnum};
 use quorate_demo::cities::Distances;
-use quorate_demo::cluster::ClusterError;
-use quorate_demo::debian::DebianError;
-use quorate_demo::{self as demo, DemoError, Ended, Image, Machine, Options, Show, Victim};
+use quorate_demo::{self as demo, Ended, Image, Machine, Options, Show, Victim};
 use quorate_guest::import::{self, Devices, Findings};
 
 use super::{Exit, Failure};
-use crate::waiting::seconds;
+use crate::values::seconds;
 
 /// Which guest to show.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -327,8 +325,8 @@ fn image(file: &Path, arguments: &DemoArgs) -> Result<Image, Failure> {
         devices: arguments.devices,
     };
     let Findings { about, guest } = match arguments.inside {
-        None => super::import::judged(&source)?,
-        Some(_) => super::import::look_at(&source)?,
+        None => quorate_manage::import::judged(&source)?,
+        Some(_) => quorate_manage::import::look_at(&source)?,
     };
     match guest {
         Ok(guest) => Ok(Image {
@@ -337,19 +335,5 @@ fn image(file: &Path, arguments: &DemoArgs) -> Result<Image, Failure> {
             silence: arguments.silence,
         }),
         Err(obstacle) => Err(obstacle.into()),
-    }
-}
-
-impl From<DemoError> for Failure {
-    fn from(error: DemoError) -> Failure {
-        let what = error.to_string();
-        match error {
-            DemoError::Store(error) => error.into(),
-            DemoError::Cluster(ClusterError::Topology(_)) => Failure::new(Exit::Permission, what, ""),
-            DemoError::Debian(DebianError::Config(error)) => error.into(),
-            DemoError::Debian(DebianError::Solo(error)) => error.into(),
-            DemoError::Debian(_) => Failure::new(Exit::Data, what, ""),
-            DemoError::Cluster(_) | DemoError::Io { .. } => Failure::new(Exit::Temporary, what, ""),
-        }
     }
 }

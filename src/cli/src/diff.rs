@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use super::{Exit, Failure};
 use crate::output::print;
-use crate::waiting::seconds;
+use crate::values::seconds;
 
 /// Whose state.
 #[derive(Debug, Args)]

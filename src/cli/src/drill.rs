@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use quorate_guest::settings::{Config, Store};
+use quorate_manage::waiting::runtime;
 use quorate_node::admin::drill::{Consent, DrillRequest};
 use quorate_node::admin::{AdminError, Client, NodeState, Status, WholeStatus};
 use quorate_protocol::drill::{BEGINS_WITHIN, HOLD, OUTAGE};
@@ -21,7 +22,6 @@ use tokio::runtime::Runtime;
 
 use super::{Exit, Failure};
 use crate::output::{print, print_json};
-use crate::waiting::runtime;
 use target::{Target, describe, refuse_other_address};
 
 const LOOK_EVERY: Duration = Duration::from_millis(20);

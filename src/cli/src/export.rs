@@ -18,12 +18,12 @@ use quorate_guest::replay::history::History;
 use quorate_guest::replay::{Moment, Source, Wanted, begin, show};
 use quorate_guest::settings::Config;
 use quorate_guest::state::Guest;
+use quorate_manage::install::at;
 use serde::Serialize;
 
-use super::install::at;
 use super::{Exit, Failure};
 use crate::output::{print, print_json, progress};
-use crate::waiting::seconds;
+use crate::values::seconds;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -118,8 +118,8 @@ pub(super) fn export(arguments: &ExportArgs, config: &Config) -> Result<(), Fail
 
 fn rescued(config: &Config) -> Result<Rescued, Failure> {
     let copy = Directory::of(&config.state_dir, &config.cluster.machine);
-    let lock = crate::node_files::lock(config, &copy)?;
-    let rescued = crate::recover::damage::rescued(config, &copy, &lock.0)?;
+    let lock = quorate_manage::node_files::lock(config, &copy)?;
+    let rescued = quorate_manage::recover::damage::rescued(config, &copy, &lock.0)?;
     let when = if rescued.stops_early {
         "just before it needed a lost block"
     } else {
@@ -175,7 +175,7 @@ fn write_all(
 fn write(disk: &Overlay, path: &Path, format: Format) -> Result<(), Failure> {
     let _ = fs::remove_file(path); // there is one only after an interruption
     let (file, progress) = (
-        super::install::create(path, 0o600)?,
+        quorate_manage::install::create(path, 0o600)?,
         progress("writing a disk", disk.bytes()),
     );
     let done = |bytes| progress.set_position(bytes);

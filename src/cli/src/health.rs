@@ -1,6 +1,7 @@
 //! The verdict on the hosts, as `status` and `check` show it on nodes and on witnesses.
 
 use quorate_guest::settings::Witness;
+use quorate_manage::waiting::runtime;
 use quorate_membership::health::{Ailment, Fitness, HostHealth};
 use quorate_node::admin::{NodeState, Status};
 use quorate_node::load::{HostVerdict, HostWrites};
@@ -9,7 +10,6 @@ use quorate_store::{Finding, Verdict};
 use serde::Serialize;
 
 use crate::Failure;
-use crate::waiting::runtime;
 
 /// What a witness knows of all hosts.
 pub(crate) fn beside(witness: &Witness) -> Result<(Vec<WholeMember>, Vec<HostHealth>), Failure> {

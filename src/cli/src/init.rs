@@ -1,47 +1,25 @@
-//! `quorate init` and `quorate join`: from nothing to a node of a new machine.
+//! `quorate init` and `quorate join`.
 
-pub(super) mod built_in;
-pub(super) mod guest;
-pub(super) mod network;
-
-use std::collections::BTreeMap;
-use std::io::{self, BufRead, Read};
-use std::net::{IpAddr, SocketAddr, TcpListener};
-use std::path::{Path, PathBuf};
+use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::Args;
-use nix::ifaddrs::getifaddrs;
-use nix::sys::socket::SockaddrStorage;
-use nix::sys::termios::{LocalFlags, SetArg, tcgetattr, tcsetattr};
-use quorate_guest::files::images::GuestFiles;
-use quorate_guest::settings::{Cluster, ConfigError, ROOT_KEY, Store, spelling};
-use quorate_membership::Host;
-use quorate_node::node::log_id;
+use clap::{ArgGroup, Args};
+use ipnetwork::Ipv6Network;
+use quorate_guest::import::Devices;
+use quorate_guest::settings::spelling;
+use quorate_manage::init::guest::NewGuest;
+use quorate_manage::init::network::{NewNetwork, address};
+use quorate_manage::init::{self, Join, NewHost, NewMachine, Start, name};
 use quorate_protocol::log::Operator;
-use quorate_protocol::log::signing::{NodeKey, PublicKey};
-use quorate_recorder::site::Site;
-use quorate_store as store;
-use quorate_store::Missing;
-use quorate_store::etcd::url::Member;
-use quorate_store::postgres::settings::Settings;
-use quorate_store::postgres::url;
-use toml::Table;
 
-use super::verdict::{Past, judge};
-use super::{Exit, Failure};
-use crate::install::{self, InstallError, Invitation, InvitationError, MachineSpec, NewNode, Prepared, Secret, files};
-use crate::neighbours;
-use crate::output::{print, progress};
-use crate::services::{self, MEMBER, NODE, RECORDER, start_services};
-use crate::waiting::{runtime, seconds};
-
-/// An invitation has some kilobytes.
-const LINE_BYTES_MAX: u64 = 1 << 20;
+use crate::Failure;
+use crate::output::read_secret_line;
+use crate::values::{node, seconds};
 
 /// What is asked of a new machine.
 #[derive(Debug, Args)]
-pub(super) struct InitArgs {
+pub(crate) struct InitArgs {
     /// The machine's name: 1 to 32 characters of a-z, 0-9 and -
     #[arg(value_parser = name)]
     name: String,
@@ -61,9 +39,9 @@ pub(super) struct InitArgs {
     #[arg(long, value_name = "NAME=ADDRESS", value_parser = new_node, conflicts_with = "store")]
     witness: Option<NewHost>,
     #[command(flatten)]
-    network: network::NetworkArgs,
+    network: NetworkArgs,
     #[command(flatten)]
-    guest: guest::GuestArgs,
+    guest: GuestArgs,
     /// The name of this host's node [default: the node whose address belongs to this host]
     #[arg(long, value_name = "NAME")]
     this: Option<String>,
@@ -71,9 +49,70 @@ pub(super) struct InitArgs {
     start: StartArgs,
 }
 
+/// How the guest meets the network.
+#[derive(Debug, Args)]
+pub(crate) struct NetworkArgs {
+    /// The guest's address for clients: a free one in the hosts' network, or one that is routed to the nodes. May be repeated; one of
+    /// them may be IPv6
+    #[arg(
+        long,
+        value_name = "ADDRESS",
+        value_delimiter = ',',
+        value_parser = address,
+        required_unless_present = "bridge"
+    )]
+    external: Vec<IpAddr>,
+    /// Instead of --external: attach the guest to this bridge, which must exist on every host, without NAT. Repeat it for each further NIC
+    #[arg(long, value_name = "BRIDGE", conflicts_with_all = ["external", "prefix", "forward", "dns", "mtu"])]
+    bridge: Vec<String>,
+    /// The guest's IPv6 network: a /64 that is routed to the nodes
+    #[arg(long, value_name = "NETWORK")]
+    prefix: Option<Ipv6Network>,
+    /// Traffic that clients may send to the guest: tcp/PORT, tcp/FIRST-LAST, tcp/2222:22, udp/..., icmp, esp, gre, sctp or all; a rule
+    /// may be followed by "to ADDRESS" and "from NETWORK"
+    #[arg(long, value_name = "RULE", value_delimiter = ',', default_value = "icmp")]
+    forward: Vec<String>,
+    /// A name server for the guest; may be repeated [default: those of this host]
+    #[arg(long, value_name = "ADDRESS", value_delimiter = ',', value_parser = address)]
+    dns: Vec<IpAddr>,
+    /// The MTU of the guest's network [default: 1500, or the lower MTU of this host's network]
+    #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u16).range(576..=1500))]
+    mtu: Option<u16>,
+}
+
+/// What the machine runs.
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("runs").required(true).multiple(true)))]
+pub(crate) struct GuestArgs {
+    /// A disk image, an OVA, a description of a machine, a block device, a kernel or a firmware, as for `quorate import`
+    #[arg(long, value_name = "FILE", group = "runs")]
+    image: Option<PathBuf>,
+    /// The backing file of a qcow2 image; repeat for each further file of the chain
+    #[arg(long, value_name = "IMAGE", requires = "image", conflicts_with = "guest")]
+    backing: Vec<PathBuf>,
+    /// Instead of --image: a file with the keys of `[guest]`: board, kernel, disks, ...
+    #[arg(long, value_name = "FILE", group = "runs", conflicts_with_all = ["image", "firmware"])]
+    guest: Option<PathBuf>,
+    /// Alone: a firmware for the Cortex-M0 board. With --image: the firmware that boots the disk [default: from Debian's package]
+    #[arg(long, value_name = "FILE", group = "runs")]
+    firmware: Option<PathBuf>,
+    /// A PC's disks and NICs: virtio, or emulated (AHCI and e1000) [default: virtio if the image shows that it has the drivers]
+    #[arg(long, value_name = "KIND", requires = "image", conflicts_with = "guest")]
+    devices: Option<Devices>,
+    /// The guest's memory, as in 768M or 2G [default: what the OVA or the settings say, or 1G for a disk]
+    #[arg(long, alias = "memory", value_name = "SIZE", value_parser = spelling::mebibytes)]
+    ram: Option<u64>,
+    /// The guest's number of vCPUs [default: what the OVA or the settings say, or 1]
+    #[arg(long, value_name = "COUNT")]
+    cpus: Option<u8>,
+    /// A public SSH key for cloud-init, or a file with such keys; may be repeated
+    #[arg(long, value_name = "FILE|KEY")]
+    ssh_key: Vec<String>,
+}
+
 /// What both have in common.
 #[derive(Debug, Args)]
-pub(super) struct StartArgs {
+pub(crate) struct StartArgs {
     /// Only write the files; start nothing
     #[arg(long)]
     no_start: bool,
@@ -84,7 +123,7 @@ pub(super) struct StartArgs {
 
 /// Who invites.
 #[derive(Debug, Args)]
-pub(super) struct JoinArgs {
+pub(crate) struct JoinArgs {
     /// The invitation that `quorate init` printed for this host [default: read it from standard input, unseen by other users]
     invitation: Option<String>,
     /// Join although this host has the address of another node, and not the invited one
@@ -94,99 +133,10 @@ pub(super) struct JoinArgs {
     start: StartArgs,
 }
 
-impl JoinArgs {
-    /// Warns if this host lacks the `address` of the invited host `name`. Refuses if it has that of another of the `hosts` instead.
-    fn check_address(&self, name: &str, address: IpAddr, hosts: &[Member]) -> Result<(), Failure> {
-        if is_own(address) {
-            return Ok(());
-        }
-        let lack = format!("this invitation is for {name} at {address}, which is no address of this host");
-        let mut hosts = hosts.iter().map(|host| (&host.name, host.address.ip()));
-        match hosts.find(|(_, own)| !is_everywhere(*own) && is_own(*own)) {
-            Some((other, own)) if !self.force => Err(Failure::unchanged(
-                Exit::Usage,
-                format!("{lack}; it has {own}, the address of {other}"),
-                format!("paste the invitation of {other}; if this host is to become {name}, add --force"),
-            )),
-            _ => {
-                eprintln!(
-                    "warning: {lack}. {name} cannot work until this host has it. If the address is wrong, run \
-                     `quorate node replace {name}=ADDRESS` on another host, then `quorate leave` here, and join with the new invitation"
-                );
-                Ok(())
-            }
-        }
-    }
-}
-
-/// The nodes that have not been removed, and the witness.
-fn hosts_of(cluster: &Cluster) -> Vec<Member> {
-    let mut hosts: Vec<Member> = cluster.current_nodes().map(|(_, node)| node.member()).collect();
-    if let Store::Etcd(url) = &cluster.store {
-        hosts.extend_from_slice(&url.members);
-    }
-    hosts
-}
-
-/// Whether every host has `address`.
-fn is_everywhere(address: IpAddr) -> bool {
-    address.is_loopback() || address.is_unspecified()
-}
-
-/// Whether this host has `address`. With `ip_nonlocal_bind`, as keepalived needs it, any address could be bound.
-pub(crate) fn is_own(address: IpAddr) -> bool {
-    let has = |own: SockaddrStorage| match address {
-        IpAddr::V4(address) => own.as_sockaddr_in().is_some_and(|it| it.ip() == address),
-        IpAddr::V6(address) => own.as_sockaddr_in6().is_some_and(|it| it.ip() == address),
-    };
-    is_everywhere(address) || getifaddrs().into_iter().flatten().filter_map(|it| it.address).any(has)
-}
-
-/// A name becomes that of files and interfaces, so it is checked before anything else.
-pub(super) fn name(text: &str) -> Result<String, String> {
-    spelling::is_name(text)
-        .then(|| text.to_owned())
-        .ok_or_else(|| format!("{text:?} is not a name: {}", spelling::NAME_RULE))
-}
-
-pub(super) fn node(text: &str) -> Result<(String, SocketAddr), String> {
-    let (node, address) = text.split_once('=').ok_or("write NAME=ADDRESS")?;
-    Ok((name(node.trim())?, spelling::address(address, spelling::PEER_PORT)?))
-}
-
-/// A host as the user has named it.
-#[derive(Debug, Clone)]
-struct NewHost {
-    host: Host,
-    has_port: bool,
-}
-
 fn new_node(text: &str) -> Result<NewHost, String> {
     let (host, address) = (node(text)?, text.split_once('=').unwrap_or_default().1.trim());
     let has_port = address.parse::<SocketAddr>().is_ok() || address.matches(':').count() == 1;
     Ok(NewHost { host, has_port })
-}
-
-impl InitArgs {
-    /// The nodes and the witness, each with a port.
-    fn hosts(&self) -> (Vec<Host>, Option<Host>) {
-        let open = self.nodes.iter().chain(&self.witness).filter(|it| !it.has_port);
-        let port = neighbours::free_port(&self.name, &Vec::from_iter(open.map(|it| it.host.1.ip())));
-        if port != spelling::PEER_PORT {
-            eprintln!(
-                "the usual ports are taken, so this machine gets {port}, and its store those 100, 200 and 300 above"
-            );
-        }
-        let placed = |it: &NewHost| {
-            let mut host = it.host.clone();
-            host.1.set_port(if it.has_port { host.1.port() } else { port });
-            host
-        };
-        (
-            self.nodes.iter().map(placed).collect(),
-            self.witness.as_ref().map(placed),
-        )
-    }
 }
 
 fn operator(text: &str) -> Result<Operator, String> {
@@ -195,374 +145,54 @@ fn operator(text: &str) -> Result<Operator, String> {
     Ok(Operator { name, key })
 }
 
-pub(super) fn init(arguments: &InitArgs) -> Result<(), Failure> {
-    let (peers, witness) = arguments.hosts();
-    let here = this_node(&peers, arguments.this.as_ref())?;
-    let (store, secrets) = store_and_secrets(arguments.store.as_deref(), &peers, witness.as_ref())?;
-    let (nodes, keys) = new_nodes(&peers)?;
-    let hosts: Vec<IpAddr> = peers.iter().map(|(_, peer)| peer.ip()).collect();
-    let network = arguments.network.spec(&hosts)?;
-    let (guest, _unpacked) = arguments.guest.keys(arguments.network.nics())?;
-    let spec = MachineSpec {
-        machine: arguments.name.clone(),
-        nodes,
-        operators: arguments.operators.clone(),
-        store,
-        external: arguments.network.external_ipv4(),
-        prefix: arguments.network.prefix(),
-        forward: arguments.network.forward(),
-        guest,
-    };
-    let (cluster, files) = spec.cluster_toml_with(&network);
-    let cluster = arguments.network.with_further_nics(cluster);
-    let _judged = judge_new(&cluster, &spec.guest, &arguments.guest)?;
-    let invitation = |node: &str| Invitation {
-        machine: spec.machine.clone(),
-        node: node.to_owned(),
-        from: here.clone(),
-        cluster: cluster.clone(),
-        secrets: secrets.iter().chain(keys.get(node)).cloned().collect(),
-    };
-    let prepared = Prepared::new(&invitation(&here))?;
-    neighbours::check_new(&prepared.node_file())?;
-    let store = prepared.config.cluster.store.clone();
-    if let Store::Etcd(url) = &store {
-        built_in::check_first_host(&prepared.config, url)?;
-    }
-    let copied = install::copy_guest(&prepared, &files)?;
-    match &store {
-        Store::Etcd(_) => prepared.found_store()?,
-        _ => store_files(&prepared, &copied, arguments.start.time_limit)?,
-    }
-    // First: the lines are needed even if the service does not start.
-    let others = peers.iter().filter(|(name, _)| *name != here);
-    let mut lines: String = others
-        .map(|(name, address)| explain(&invitation(name), address.ip()))
-        .collect();
-    if let (Store::Etcd(url), Some((name, address))) = (&store, &witness) {
-        lines += &explain(&built_in::of_witness(&invitation(name), url), address.ip());
-    }
-    if !lines.is_empty() {
-        lines += "\nKeep these lines secret: whoever has one can run this node. \
-                  If one is lost, `quorate invite NODE` generates a new one.\n\n";
-    }
-    if let Store::Etcd(url) = &store {
-        lines += built_in::explain(url);
-    }
-    print(lines.as_bytes())?;
-    network::tell_of_anycast(&arguments.network.external);
-    begin(prepared, &arguments.start)
-}
-
-/// Makes the tables, and puts the guest's files into the database for the other hosts.
-fn store_files(prepared: &Prepared, copied: &[files::GuestFile], time_limit: Duration) -> Result<(), Failure> {
-    let (url, machine) = (prepared.config.cluster.store.url(), &prepared.config.cluster.machine);
-    let bytes = copied.iter().map(|file| file.bytes).sum();
-    let progress = progress("copying the guest's files to the database", bytes);
-    runtime()?.block_on(async {
-        store::migrate(&url, time_limit).await?;
-        if store::open(&url, machine, time_limit, Missing::Refuse).await.is_ok() {
-            let what = format!("the database already has a machine {machine} with its own settings");
-            return Err(Failure::new(
-                Exit::Config,
-                what,
-                "choose another name; to join the existing machine, use an invitation from `quorate invite`",
-            ));
+impl StartArgs {
+    fn start(&self) -> Start {
+        Start {
+            no_start: self.no_start,
+            time_limit: self.time_limit,
         }
-        let store = store::open(&url, &files::name(machine), time_limit, Missing::Create).await?;
-        files::send(&store, copied, |bytes| progress.inc(bytes))
-            .await
-            .map_err(Failure::from)
-    })?;
-    progress.finish_and_clear();
-    Ok(())
-}
-
-/// The nodes with new keys, and the secret halves of these, by name.
-fn new_nodes(named: &[(String, SocketAddr)]) -> Result<(Vec<NewNode>, BTreeMap<String, Secret>), Failure> {
-    let (mut nodes, mut keys) = (Vec::new(), BTreeMap::new());
-    for (name, peer) in named {
-        let (secret, key) = node_key()?;
-        keys.insert(name.clone(), secret);
-        nodes.push(NewNode {
-            name: name.clone(),
-            peer: *peer,
-            key,
-        });
     }
-    Ok((nodes, keys))
 }
 
-/// What to do on another host.
-fn explain(invitation: &Invitation, address: IpAddr) -> String {
-    explain_line(&invitation.node, &invitation.to_string(), address)
-}
-
-/// The same for an `invitation` as text.
-pub(super) fn explain_line(node: &str, invitation: &str, address: IpAddr) -> String {
-    format!(
-        "\nOn {node} ({address}), with the package installed, run `quorate join` as root, and paste:\n{invitation}\n"
-    )
-}
-
-/// A new key for a node: as a secret, and its public half.
-pub(super) fn node_key() -> Result<(Secret, PublicKey), Failure> {
-    new_key(install::NODE_KEY).map(|(secret, key)| (secret, NodeKey::new(key).public()))
-}
-
-/// A new key: as the secret called `name`, and its bytes.
-pub(super) fn new_key(name: &str) -> Result<(Secret, [u8; 32]), Failure> {
-    let mut key = [0; 32];
-    getrandom::fill(&mut key).map_err(|error| Failure::new(Exit::Temporary, format!("random bytes: {error}"), ""))?;
-    Ok(((name.to_owned(), format!("{}\n", hex::encode(key)).into_bytes()), key))
-}
-
-pub(super) fn join(arguments: &JoinArgs) -> Result<(), Failure> {
-    let text = match &arguments.invitation {
-        Some(text) => text.clone(),
-        None => read_secret_line("the invitation")
-            .map_err(|error| Failure::io(&error, format!("standard input: {error}"), ""))?,
-    };
-    let invitation: Invitation = text.trim_start_matches('\u{feff}').parse()?;
-    if built_in::is_of_witness(&invitation) {
-        return built_in::join_as_witness(&invitation, arguments);
-    }
-    let prepared = Prepared::new(&invitation).map_err(|error| match error {
-        InstallError::Exists(_) => {
-            let clear = install::clear_host(&invitation.machine);
-            let fix = format!("if its node was removed or replaced (see `quorate list`), first {clear}");
-            Failure::new(Exit::Config, error.to_string(), fix)
-        }
-        other => other.into(),
-    })?;
-    neighbours::check_new(&prepared.node_file())?;
-    let hosts = hosts_of(&prepared.config.cluster);
-    arguments.check_address(&invitation.node, prepared.config.listen.ip(), &hosts)?;
-    if let Store::Etcd(url) = &prepared.config.cluster.store {
-        if !prepared.replaces_witness() {
-            built_in::check_host(url, &prepared.config.node)?;
-        }
-        built_in::check_version(url, &prepared.config.node, &invitation.machine)?;
-        built_in::check_still_invited(&prepared.config, arguments.start.time_limit)?;
-        built_in::fetch_files(&prepared, arguments.start.time_limit)?;
-        return begin(prepared, &arguments.start);
-    }
-    let folder = prepared.guest_folder()?;
-    let progress = progress("copying the guest's files from the database", 0);
-    let url = prepared.config.cluster.store.url();
-    let written = runtime()?.block_on(async {
-        let store = store::open(
-            &url,
-            &files::name(&invitation.machine),
-            arguments.start.time_limit,
-            Missing::Refuse,
-        )
-        .await?;
-        files::fetch(&store, &folder, |bytes| progress.inc(bytes)).await
-    })?;
-    progress.finish_and_clear();
-    written.iter().try_for_each(|path| prepared.share(path, 0o640))?;
-    begin(prepared, &arguments.start)
-}
-
-/// One line. A terminal does not show it, and lets all of it through: by lines it would keep 4,095 characters.
-pub(crate) fn read_secret_line(what: &str) -> io::Result<String> {
-    let stdin = io::stdin();
-    let before = tcgetattr(&stdin).ok();
-    if let Some(before) = &before {
-        eprintln!("paste {what}, and press Enter:");
-        let mut quiet = before.clone();
-        quiet.local_flags.remove(LocalFlags::ICANON | LocalFlags::ECHO);
-        tcsetattr(&stdin, SetArg::TCSANOW, &quiet)?;
-    }
-    let mut line = String::new();
-    let read = stdin.lock().take(LINE_BYTES_MAX).read_line(&mut line);
-    if let Some(before) = &before {
-        // Lines that were pasted after it are not for the shell.
-        tcsetattr(&stdin, SetArg::TCSAFLUSH, before)?;
-    }
-    read.map(|_| line)
-}
-
-/// The settings take effect, and the service starts where systemd runs.
-fn begin(prepared: Prepared, arguments: &StartArgs) -> Result<(), Failure> {
-    let (machine, node) = (prepared.config.cluster.machine.clone(), prepared.config.node.clone());
-    let log = log_id::file(&prepared.config.state_dir, &machine);
-    // A machine of this name that was here before had another log.
-    log_id::forget(&log).map_err(|error| Failure::io(&error, format!("{}: {error}", log.display()), ""))?;
-    let has_member = matches!(&prepared.config.cluster.store, Store::Etcd(url) if url.position(&node).is_some());
-    let (was_witness, folder) = (prepared.replaces_witness(), prepared.finish()?);
-    if was_witness {
-        services::restart(&Site::load(&folder.join("node.toml"))?, &[MEMBER, RECORDER])?;
-    }
-    print(format!("{}: settings of node {node}\n", folder.display()).as_bytes())?;
-    let services = [MEMBER, NODE];
-    print(
-        start_services(
-            &machine,
-            &services[usize::from(!has_member || was_witness)..],
-            arguments.no_start,
-        )?
-        .as_bytes(),
-    )
-}
-
-/// The node whose address this host has.
-pub(super) fn this_node(nodes: &[(String, SocketAddr)], named: Option<&String>) -> Result<String, Failure> {
-    let names = || {
-        nodes
-            .iter()
-            .map(|(name, _)| name.as_str())
-            .collect::<Vec<_>>()
-            .join(", ")
-    };
-    if let Some(this) = named {
-        return match nodes.iter().any(|(name, _)| name == this) {
-            true => Ok(this.clone()),
-            false => Err(Failure::new(
-                Exit::Usage,
-                format!("--this {this} is not one of the nodes"),
-                format!("use one of {}", names()),
-            )),
-        };
-    }
-    let here = nodes.iter().find(|(_, address)| is_own(address.ip()));
-    if let Some((name, address)) = here
-        && TcpListener::bind(address).is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse)
-    {
-        let what = format!(
-            "port {} of this host is in use, perhaps by a node of another machine",
-            address.port()
-        );
-        let fix = format!(
-            "use another port for this machine on all hosts, as in --node {name}={}:{}",
-            address.ip(),
-            address.port() + 1
-        );
-        return Err(Failure::new(Exit::Usage, what, fix));
-    }
-    here.map(|(name, _)| name.clone()).ok_or_else(|| {
-        let what = format!("none of the nodes {} has an address of this host", names());
-        Failure::new(
-            Exit::Usage,
-            what,
-            "run this command on one of the nodes, or name this host's node with --this",
-        )
+pub(super) fn init(it: InitArgs) -> Result<(), Failure> {
+    let (network, guest) = (it.network, it.guest);
+    init::init(&NewMachine {
+        name: it.name,
+        nodes: it.nodes,
+        operators: it.operators,
+        store: it.store,
+        witness: it.witness,
+        this: it.this,
+        start: it.start.start(),
+        network: NewNetwork {
+            external: network.external,
+            bridge: network.bridge,
+            prefix: network.prefix,
+            forward: network.forward,
+            dns: network.dns,
+            mtu: network.mtu,
+        },
+        guest: NewGuest {
+            image: guest.image,
+            backing: guest.backing,
+            guest: guest.guest,
+            firmware: guest.firmware,
+            devices: guest.devices,
+            ram: guest.ram,
+            cpus: guest.cpus,
+            ssh_key: guest.ssh_key,
+        },
     })
 }
 
-/// Judges the settings with the guest's files where they are now. The result keeps these unpacked.
-fn judge_new(cluster: &str, keys: &Table, options: &guest::GuestArgs) -> Result<GuestFiles, Failure> {
-    let mut whole: Table = cluster.parse().expect("a serializer has written all values");
-    whole.insert("guest".to_owned(), keys.clone().into());
-    // The user has never seen the file, so a mistake in it is one in an option.
-    let cluster = Cluster::of_table(&whole).map_err(|error| match error {
-        ConfigError::At {
-            key: Some(key),
-            what,
-            fix,
-            ..
-        } => {
-            let option = match key.split_once('.').unwrap_or((&key, "")) {
-                ("guest", _) => format!("{}: {key}", options.option(&key)),
-                ("network", name) | (name, _) => format!("--{name}"),
-            };
-            Failure::new(Exit::Config, format!("{option}: {what}"), fix)
-        }
-        other => other.into(),
-    })?;
-    judge(&cluster, Past::None).map_err(|failure| guest::at(options.option(failure.what()))(failure))
-}
-
-/// The store's URL with its certificates as secrets of the machine, and these secrets with a new key.
-pub(super) fn store_and_secrets(
-    store: Option<&str>,
-    nodes: &[(String, SocketAddr)],
-    witness: Option<&(String, SocketAddr)>,
-) -> Result<(String, Vec<Secret>), Failure> {
-    let mut secrets = vec![new_key("cluster.key")?.0, new_key(ROOT_KEY)?.0];
-    let Some(store) = store else {
-        secrets.push(new_key(built_in::KEY)?.0);
-        return Ok((built_in::url(nodes, witness)?, secrets));
-    };
-    if store == "etcd" || store.starts_with("etcd:") {
-        let what = "quorate sets the built-in store up itself, and cannot use another etcd";
-        return Err(Failure::new(Exit::Usage, what, "leave out --store"));
-    }
-    let wrong = |what: String| {
-        Failure::new(
-            Exit::Config,
-            format!("--store: {what}"),
-            "database.md describes the URL",
-        )
-    };
-    let store = match store.strip_prefix("sqlite:").map(std::path::absolute) {
-        Some(Ok(file)) => format!("sqlite:{}", file.display()),
-        _ if url::is_postgresql(store) => url::self_contained(store).map_err(wrong)?,
-        _ => store.to_owned(),
-    };
-    if url::is_postgresql(&store) {
-        Settings::parse(&store).map_err(|error| wrong(error.to_string()))?;
-    }
-    let mut paths: Vec<(PathBuf, String)> = Vec::new();
-    let store = url::relative_to(&store, |path| {
-        let name = path.file_name().unwrap_or_default().to_string_lossy();
-        // It becomes the name of a credential of systemd.
-        let mut name = name.replace(|c: char| !c.is_ascii_alphanumeric() && !".-_".contains(c), "_");
-        while name.starts_with('.')
-            || ["cluster.key", install::NODE_KEY, ROOT_KEY].contains(&name.as_str())
-            || paths.iter().any(|it| it.1 == name)
-        {
-            name.insert_str(0, "db-");
-        }
-        paths.push((path.to_owned(), name.clone()));
-        Path::new("secrets").join(name)
-    });
-    for (path, name) in paths {
-        let bytes = std::fs::read(&path).map_err(|error| {
-            Failure::io(
-                &error,
-                format!("{}: {error}", path.display()),
-                "write the paths of the certificate files in the URL of --store",
-            )
-        })?;
-        secrets.push((name, bytes));
-    }
-    Ok((store, secrets))
-}
-
-impl From<InvitationError> for Failure {
-    fn from(error: InvitationError) -> Failure {
-        Failure::new(
-            Exit::Usage,
-            error.to_string(),
-            "copy the line that `quorate init` printed for this host",
-        )
-    }
-}
-
-impl From<InstallError> for Failure {
-    fn from(error: InstallError) -> Failure {
-        let what = error.to_string();
-        match error {
-            InstallError::Exists(folder) => {
-                let name = folder.file_name().unwrap_or_default().display();
-                let fix = format!(
-                    "choose another name; or delete that machine, with `quorate destroy {name}` on each of its hosts"
-                );
-                Failure::new(Exit::Config, what, fix)
-            }
-            InstallError::Busy => Failure::new(Exit::Temporary, what, "wait until that setup has finished"),
-            InstallError::NoUser => Failure::new(
-                Exit::Config,
-                what,
-                "install the package quorate: the service needs its user and units",
-            ),
-            InstallError::File { error, .. } => Failure::of_file(&error, what),
-            InstallError::Invitation(error) => error.into(),
-            InstallError::Config(error) => error.into(),
-            InstallError::Log(error) => error.into(),
-            InstallError::Files(_) => Failure::new(Exit::Data, what, ""),
-        }
-    }
+pub(super) fn join(it: JoinArgs) -> Result<(), Failure> {
+    let text = it.invitation.map_or_else(|| read_secret_line("the invitation"), Ok);
+    let text = text.map_err(|error| Failure::io(&error, format!("standard input: {error}"), ""))?;
+    init::join(
+        &text.trim_start_matches('\u{feff}').parse()?,
+        &Join {
+            force: it.force,
+            start: it.start.start(),
+        },
+    )
 }

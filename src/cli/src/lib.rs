@@ -2,13 +2,14 @@
 //!
 //! Every command is a function that returns a [`Failure`] with an [`Exit`] code, a text and what to do; only
 //! [`main`] prints it. Nothing here knows how a thing is done: `run` and `demo` hand over to the node and the demo,
-//! the others to the admin socket or the log.
+//! the others to [`quorate_manage`], [`quorate_root`], the admin socket or the log.
 
 mod admin;
 mod backup;
 mod boot;
 mod check;
 mod check_config;
+mod compat;
 mod config;
 mod console;
 mod db;
@@ -16,15 +17,11 @@ pub mod demo;
 mod diff;
 mod drill;
 mod events;
-mod exit;
 mod export;
-mod fate;
 mod flows;
 mod health;
 mod import;
-mod in_force;
 mod init;
-pub mod install;
 mod list;
 mod log;
 mod logging;
@@ -32,9 +29,7 @@ mod member;
 mod meter;
 mod migrate;
 mod moving;
-mod neighbours;
 mod node;
-mod node_files;
 mod notify;
 mod operator;
 mod output;
@@ -46,16 +41,13 @@ mod removal;
 mod replay;
 mod run;
 mod screen;
-mod services;
 mod snapshot;
 mod sql;
 mod status;
 mod strict;
-mod tap;
 mod upgrade;
-mod verdict;
+mod values;
 mod wait;
-mod waiting;
 mod web;
 
 use std::ffi::OsString;
@@ -64,15 +56,18 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use netbridge::guard;
+use quorate_manage::install::SETTINGS;
+use quorate_root::tap;
 
-pub use exit::{Exit, Failure};
+pub use compat::install;
+#[doc(inline)]
+pub use quorate_host::failure::{Exit, Failure};
 
-use quorate_guest::settings::{Config, read_node_key};
+use quorate_guest::settings::{Config, ConfigError, read_node_key};
 use quorate_node::node::HANGS_AFTER;
 use quorate_recorder::site::Site;
 use tracing::Level;
 
-use crate::install::SETTINGS;
 use crate::operator::new_key;
 use crate::output::print;
 
@@ -226,11 +221,11 @@ enum GuestCommand {
     /// Change the memory or the number of vCPUs
     Set(config::set::SetArgs),
     /// Grow a disk
-    Resize(config::resize::ResizeArgs),
+    Resize(config::disks::ResizeArgs),
     /// Put this host's files into force, as `quorate config apply` does, and give an older machine the newest NAT and ports
     Apply(config::apply::ApplyArgs),
     /// Insert a CD, or eject it
-    Cdrom(config::cdrom::CdromArgs),
+    Cdrom(config::disks::CdromArgs),
 }
 
 #[derive(Debug, Subcommand)]
@@ -263,7 +258,9 @@ fn key(command: KeyCommand, own: Result<PathBuf, Failure>) -> Result<(), Failure
             print(format!("key = \"{}\"\n", read_node_key(&file)?.public()).as_bytes())
         }
         KeyCommand::Operator(arguments) => operator::new_operator(&arguments),
-        KeyCommand::Generate => rekey::generate(&Site::load(&member::unless_witness(own?)?)?),
+        KeyCommand::Generate => {
+            print(quorate_manage::rekey::generate(&Site::load(&member::unless_witness(own?)?)?)?.as_bytes())
+        }
         KeyCommand::Change(arguments) => rekey::change(&arguments, Site::load(&own?)?),
     }
 }
@@ -308,24 +305,26 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
 fn dispatch(cli: Cli, own: Result<PathBuf, Failure>) -> Result<(), Failure> {
     if !matches!(cli.command, Command::Run(_) | Command::Store(_) | Command::Recorder) {
         logging::start_quiet();
+        quorate_manage::report::to(&output::Terminal);
         quorate_guest::files::progress::observe(meter::show);
     }
     let place = || settings(cli.config.as_deref(), cli.machine.as_deref());
     let file = || member::unless_witness(place()?);
     let config = || Config::in_force(&file()?).map_err(Failure::from);
     let at_start = || Config::at_start(&file()?).map_err(Failure::from);
-    let restored = || config().and_then(|it| install::check_restored(&file()?, &it, Exit::Temporary).map(|()| it));
-    let of_service = || Config::for_root(&file()?).map_err(Failure::of_service);
+    let restored =
+        || config().and_then(|it| quorate_manage::install::check_restored(&file()?, &it, Exit::Temporary).map(|()| it));
+    let of_service = || Config::for_root(&file()?).map_err(ConfigError::of_service);
     let named = (cli.config.is_some() || cli.machine.is_some()).then(place);
     let witness = || place().map_or(Ok(None), |file| member::witness(&file));
     match cli.command {
         Command::Run(arguments) => run::run(&file()?, &arguments),
         Command::Store(arguments) => member::run(&place()?, &arguments),
-        Command::Init(arguments) => init::init(&arguments),
-        Command::Join(arguments) => init::join(&arguments),
+        Command::Init(arguments) => init::init(*arguments),
+        Command::Join(arguments) => init::join(arguments),
         Command::Leave(arguments) => removal::leave(&arguments, &place()?),
         Command::Destroy(arguments) => removal::destroy(&arguments, named.transpose()?.as_deref()),
-        Command::Invite(arguments) => config::nodes::invite(&arguments, &file()?),
+        Command::Invite(arguments) => config::nodes::invite(arguments, &file()?),
         Command::Config(command) => config::config(&command, file),
         Command::Check(arguments) => check::check(&arguments, &Site::load(&own?)?),
         Command::Recorder => recorder::run(&own?),
@@ -335,7 +334,7 @@ fn dispatch(cli: Cli, own: Result<PathBuf, Failure>) -> Result<(), Failure> {
         Command::Drill(_) if witness()?.is_some() => Err(drill::on_witness()),
         Command::Drill(arguments) => drill::drill(&arguments, config),
         Command::Uplinks => tap::uplinks(&of_service()?),
-        Command::Lan => tap::lan(|| Ok(Config::for_root(&file()?)?)),
+        Command::Lan => quorate_root::lan(|| Ok(Config::for_root(&file()?)?)),
         Command::Tap { remove: false } => tap::create(&of_service()?),
         Command::Tap { remove: true } => tap::remove(&of_service()?),
         Command::Demo(arguments) => demo::run(&arguments),
@@ -357,12 +356,14 @@ fn dispatch(cli: Cli, own: Result<PathBuf, Failure>) -> Result<(), Failure> {
         Command::List(arguments) => list::list(&arguments, named.transpose()?.as_deref()),
         Command::Snapshot(command) => snapshot::snapshot(&command, config),
         Command::Backup(arguments) => backup::backup(&arguments, file),
-        Command::Restore(arguments) => backup::restore::restore(&arguments),
+        Command::Restore(arguments) => backup::restore::restore(*arguments),
         Command::Guest(command) => guest(command, file),
         Command::Upgrade(arguments) => upgrade::upgrade(&arguments, config),
         Command::Replay(arguments) => replay::replay(&arguments, config),
         Command::Log(command) => log::log(&command, config),
-        Command::Db(db::DbCommand::Move(_)) if let Some(witness) = witness()? => Err(moving::on_witness(&witness)),
+        Command::Db(db::DbCommand::Move(_)) if let Some(witness) = witness()? => {
+            Err(quorate_manage::moving::on_witness(&witness))
+        }
         Command::Db(command) => db::db(&command, file(), config),
         Command::Sql(arguments) => sql::sql(&arguments, &config()?),
         Command::Key(command) => key(command, own),
@@ -408,9 +409,9 @@ fn guest(command: GuestCommand, file: impl Fn() -> Result<PathBuf, Failure>) -> 
         GuestCommand::Export(arguments) => export::export(&arguments, &config()?),
         GuestCommand::Shutdown(arguments) => admin::shutdown(&arguments, config),
         GuestCommand::Set(arguments) => config::set::set(&arguments, file),
-        GuestCommand::Resize(arguments) => config::resize::resize(&arguments, file),
+        GuestCommand::Resize(arguments) => config::disks::resize(&arguments, file),
         GuestCommand::Apply(arguments) => config::apply::apply(&arguments, file()?),
-        GuestCommand::Cdrom(arguments) => config::cdrom::cdrom(&arguments, file),
+        GuestCommand::Cdrom(arguments) => config::disks::cdrom(&arguments, file),
     }
 }
 
@@ -434,7 +435,7 @@ fn settings(config: Option<&Path>, machine: Option<&str>) -> Result<PathBuf, Fai
     if own.exists() {
         return Ok(own);
     }
-    match install::of_machines("node.toml").as_slice() {
+    match quorate_manage::install::of_machines("node.toml").as_slice() {
         [] => Ok(own), // which says what is missing
         [only] => Ok(only.clone()),
         several => {

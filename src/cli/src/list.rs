@@ -5,13 +5,13 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use comfy_table::Table;
 use quorate_guest::settings::{Config, Witness};
+use quorate_manage::install::{SETTINGS, all_settings, check_restored};
 use quorate_membership::tolerance::{Tolerance, tolerance};
 use quorate_node::admin::waits::waits_for;
 use quorate_node::admin::{self, AdminError, NodeState};
 use quorate_store::etcd::standing::standings;
 use serde::Serialize;
 
-use super::install::{SETTINGS, all_settings, check_restored};
 use super::{Exit, Failure, power};
 use crate::health::of_sick;
 use crate::output::{print, print_json};

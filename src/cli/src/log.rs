@@ -7,6 +7,7 @@ use indicatif::ProgressBar;
 use quorate_guest::copy::holders;
 use quorate_guest::explain::{describe, explain};
 use quorate_guest::settings::{Cluster, Config};
+use quorate_manage::waiting::runtime;
 use quorate_protocol::log::signing::PublicKeys;
 use quorate_protocol::log::{AgreedTime, CodecError, Entry, Index, Log, LogError, Row};
 use quorate_store::copies::Holders;
@@ -15,7 +16,7 @@ use serde::Serialize;
 
 use super::{Exit, Failure};
 use crate::output::print;
-use crate::waiting::{runtime, seconds};
+use crate::values::seconds;
 
 /// Rows read at once.
 const PAGE: u32 = 256;

@@ -102,6 +102,7 @@ fn with_crates(filter: &str) -> String {
         let (module, rest) = path.split_at(path.find([':', '[', '=']).unwrap_or(path.len()));
         match module {
             "store" | "demo" | "cli" => vec![format!("quorate_{path}")],
+            "config" => vec![format!("quorate_guest::settings{rest}")],
             "guest" => ["state", "files"]
                 .map(|part| format!("quorate_guest::{part}{rest}"))
                 .into(),

@@ -5,10 +5,13 @@ use std::time::Duration;
 
 use clap::Args;
 use comfy_table::Table;
-use quorate_guest::settings::{Config, LogSettings, Store, Witness};
+use quorate_guest::settings::{Config, ConfigError, LogSettings, Store, Witness};
 use quorate_history::{Event, Service};
 use quorate_host::lifetime::end_with;
 use quorate_host::recorder::{Directory, note};
+use quorate_manage::install::{SETTINGS, guest_folder};
+use quorate_manage::moving::store_of;
+use quorate_manage::waiting::runtime;
 use quorate_membership::health::HostHealth;
 use quorate_membership::tolerance::{Tolerance, tolerance};
 use quorate_node::load::HostCondition;
@@ -21,10 +24,7 @@ use quorate_store::member::{self, MemberError, Settings, archive_file, archive_u
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::{Exit, Failure, logging};
-use crate::install::{SETTINGS, guest_folder};
-use crate::moving::store_of;
 use crate::output::{print, print_json};
-use crate::waiting::runtime;
 
 /// How to run.
 #[derive(Debug, Args)]
@@ -41,7 +41,7 @@ pub(super) fn witness(file: &Path) -> Result<Option<Witness>, Failure> {
 
 /// The file with these.
 pub(super) fn witness_file(file: &Path) -> Option<PathBuf> {
-    Witness::file_for(file).or_else(|| match &super::install::of_machines(Witness::FILE)[..] {
+    Witness::file_for(file).or_else(|| match &quorate_manage::install::of_machines(Witness::FILE)[..] {
         [only] if !file.exists() && file.parent() == Some(Path::new(SETTINGS)) => Some(only.clone()),
         _ => None,
     })
@@ -72,8 +72,8 @@ pub(super) fn run(file: &Path, arguments: &MemberArgs) -> Result<(), Failure> {
             };
             (settings, LogSettings::default())
         }
-        None => match Config::at_start(file).map_err(Failure::of_service)? {
-            config if store_of(&config).is_none() && crate::in_force::unfinished_move(file).is_some() => {
+        None => match Config::at_start(file).map_err(ConfigError::of_service)? {
+            config if store_of(&config).is_none() && quorate_manage::in_force::unfinished_move(file).is_some() => {
                 return print(b"the machine has left the built-in store; run `quorate db move --finish`\n");
             }
             config => {
@@ -144,12 +144,12 @@ fn of_node(config: Config) -> Result<(Settings, LogSettings), Failure> {
 fn survey(witness: &Witness) -> Result<(Vec<WholeMember>, Vec<HostHealth>), Failure> {
     let (members, health) = crate::health::beside(witness)?;
     let works = members.iter().any(|it| it.member == witness.name && it.state.is_up());
-    if !works && let Some(fate) = crate::fate::of_witness(witness)? {
+    if !works && let Some(fate) = quorate_manage::fate::of_witness(witness)? {
         let what = format!("the witness {} {fate}", witness.name);
         return Err(Failure::new(
             Exit::Config,
             what,
-            crate::init::built_in::retire_witness(&witness.machine),
+            quorate_manage::init::built_in::retire_witness(&witness.machine),
         ));
     }
     Ok((members, health))
@@ -238,18 +238,4 @@ pub(super) fn readable_url(config: &Config) -> Result<String, Failure> {
     }
     eprintln!("the store has no quorum: reading this host's archive, which may lack the newest entries");
     Ok(archive_url(&config.state_dir, machine))
-}
-
-impl From<MemberError> for Failure {
-    fn from(error: MemberError) -> Failure {
-        let what = error.to_string();
-        match error {
-            MemberError::Removed => Failure::new(Exit::Config, what, "`quorate leave` clears this host"),
-            MemberError::Settings(_) => Failure::new(Exit::Config, what, "see docs/how-to/store.md"),
-            MemberError::Io { error, .. } => {
-                Failure::io(&error, what, "check state_dir, and the store's ports on this host")
-            }
-            MemberError::Store(error) => error.into(),
-        }
-    }
 }

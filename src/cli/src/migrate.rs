@@ -6,12 +6,13 @@ use std::time::Duration;
 use clap::Args;
 use quorate_guest::convert::{Choices, ConvertError, End, Kept, Old, Prepared};
 use quorate_guest::settings::Config;
+use quorate_manage::waiting::runtime;
 use quorate_node::node::NodeError;
 use quorate_store::{self as store, Migrated, SCHEMA_VERSION};
 
 use super::{Exit, Failure};
 use crate::output::print;
-use crate::waiting::{runtime, seconds};
+use crate::values::seconds;
 
 #[derive(Debug, Args)]
 pub(super) struct MigrateArgs {

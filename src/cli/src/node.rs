@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use quorate_guest::settings::Config;
-use quorate_membership::change::Wish;
+use quorate_manage::change::nodes::Role;
 use quorate_node::admin::{Client, NodeState, Service};
 use quorate_protocol::log::{Act, NodeId};
 
 use super::admin::SocketArgs;
 use super::config::nodes::{self, AddArgs, NewNodeArgs, RemoveArgs};
-use super::config::readdress::{ReaddressArgs, readdress};
+use super::config::nodes::{ReaddressArgs, readdress};
 use super::operator::OperatorArgs;
 use super::status::show_nodes;
 use super::{Exit, Failure};
@@ -70,9 +70,9 @@ pub(super) fn node(command: &NodeCommand, own: &Result<PathBuf, Failure>) -> Res
     let file = || crate::member::unless_witness(own.clone()?);
     let config = || Ok(Config::in_force(&file()?)?);
     match command {
-        NodeCommand::Add(AddArgs { new, witness: false }) => nodes::add(new, Wish::Add, file),
-        NodeCommand::Add(AddArgs { new, witness: true }) => nodes::add(new, Wish::AddWitness, file),
-        NodeCommand::Replace(arguments) => nodes::add(arguments, Wish::Replace, file),
+        NodeCommand::Add(AddArgs { new, witness: false }) => nodes::add(new, Role::Node, file),
+        NodeCommand::Add(AddArgs { new, witness: true }) => nodes::add(new, Role::Witness, file),
+        NodeCommand::Replace(arguments) => nodes::add(arguments, Role::Successor, file),
         NodeCommand::Remove(arguments) => nodes::remove(arguments, file),
         NodeCommand::Readdress(arguments) => readdress(arguments, &own.clone()?),
         NodeCommand::List { socket, json } => {
@@ -165,7 +165,7 @@ fn readmit(socket: &Path, operator: &OperatorArgs, name: &str) -> Result<(), Fai
         .zip(places)
         .find(|(_, node)| node.as_deref() == Some(name));
     let id = place.map_or(id, |(id, _)| id);
-    let signer = operator.signer(socket)?;
+    let signer = operator.key().signer(socket)?;
     let order = signer.map(|mut signer| signer.sign(Act::Readmit { node: id }));
     let readmitted = Client::connect(socket)?.readmit(name, order)?;
     let (index, term) = (readmitted.index, readmitted.term);

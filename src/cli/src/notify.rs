@@ -12,7 +12,7 @@ use quorate_recorder::site::Site;
 
 use crate::output::{print, print_json};
 use crate::recorder::ask;
-use crate::waiting::seconds;
+use crate::values::seconds;
 use crate::{Exit, Failure};
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(40);

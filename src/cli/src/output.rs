@@ -1,9 +1,11 @@
 //! What commands print: text, JSON, findings, progress and questions.
 
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, BufRead, IsTerminal, Read, Write};
 
 use comfy_table::{ContentArrangement, Table};
-use indicatif::{ProgressBar, ProgressStyle};
+use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
+use nix::sys::termios::{LocalFlags, SetArg, tcgetattr, tcsetattr};
+use quorate_manage::report::{Progress, Reporter};
 use quorate_store::{Finding, Verdict};
 use serde::Serialize;
 
@@ -81,11 +83,52 @@ pub(crate) fn progress(what: &'static str, bytes: u64) -> ProgressBar {
     bar.with_style(style).with_message(what)
 }
 
-/// Asks at the terminal, and returns the line that is typed. `None`: there is no terminal.
-pub(crate) fn ask(question: &str) -> Option<String> {
-    io::stdin().is_terminal().then(|| {
-        eprint!("{question}");
-        let line = io::stdin().lines().next().and_then(Result::ok);
-        line.unwrap_or_default().trim().to_owned()
-    })
+/// One line. A terminal does not show it, and lets all of it through: by lines it would keep 4,095 characters.
+pub(crate) fn read_secret_line(what: &str) -> io::Result<String> {
+    /// An invitation has some kilobytes.
+    const LINE_BYTES_MAX: u64 = 1 << 20;
+    let stdin = io::stdin();
+    let before = tcgetattr(&stdin).ok();
+    if let Some(before) = &before {
+        eprintln!("paste {what}, and press Enter:");
+        let mut quiet = before.clone();
+        quiet.local_flags.remove(LocalFlags::ICANON | LocalFlags::ECHO);
+        tcsetattr(&stdin, SetArg::TCSANOW, &quiet)?;
+    }
+    let mut line = String::new();
+    let read = stdin.lock().take(LINE_BYTES_MAX).read_line(&mut line);
+    if let Some(before) = &before {
+        // Lines that were pasted after it are not for the shell.
+        tcsetattr(&stdin, SetArg::TCSAFLUSH, before)?;
+    }
+    read.map(|_| line)
+}
+
+/// Shows the steps of a procedure.
+pub(crate) struct Terminal;
+
+impl Reporter for Terminal {
+    fn step(&self, text: &str) -> Result<(), Failure> {
+        print(text.as_bytes())
+    }
+
+    fn note(&self, line: &str) {
+        eprintln!("{line}");
+    }
+
+    fn ask(&self, question: &str) -> Option<String> {
+        io::stdin().is_terminal().then(|| {
+            eprint!("{question}");
+            let line = io::stdin().lines().next().and_then(Result::ok);
+            line.unwrap_or_default().trim().to_owned()
+        })
+    }
+
+    fn progress(&self, work: &'static str, bytes: Option<u64>) -> Progress {
+        let bar = progress(work, bytes.unwrap_or(0)).with_finish(ProgressFinish::AndClear);
+        if bytes.is_none() {
+            bar.set_style(ProgressStyle::default_spinner());
+        }
+        Box::new(move |bytes| bar.inc(bytes))
+    }
 }

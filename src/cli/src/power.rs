@@ -6,13 +6,14 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use machine::board::Board;
 use quorate_guest::settings::Config;
+use quorate_manage::waiting::ask_soon;
 use quorate_node::admin::{self, AdminError, Status};
 use quorate_protocol::log::Button;
 
-use super::admin::{ButtonArgs, ask_soon};
+use super::admin::ButtonArgs;
 use super::{Exit, Failure};
 use crate::output::{print, print_json};
-use crate::waiting::seconds;
+use crate::values::seconds;
 
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 const TELL_AFTER: Duration = Duration::from_secs(3);

@@ -7,16 +7,17 @@ use std::time::Duration;
 
 use clap::ArgMatches;
 use nix::unistd::{Uid, User};
+use quorate_guest::settings::ConfigError;
 use quorate_history::request::Request;
 use quorate_history::{Event, Service, Text};
 use quorate_host::recorder::{Directory, Notes, note, record};
+use quorate_manage::fate::REMOVED;
+use quorate_manage::install::clear_host;
+use quorate_manage::node_files::as_owner;
 use quorate_recorder::RecorderError;
 use quorate_recorder::site::Site;
 use serde::de::DeserializeOwned;
 
-use crate::fate::REMOVED;
-use crate::install::clear_host;
-use crate::node_files::as_owner;
 use crate::{Exit, Failure, logging};
 
 /// The commands that change a machine. Their subcommands count, too, but for `list`.
@@ -44,10 +45,10 @@ const RECORDED: [&str; 19] = [
 
 /// `quorate recorder`.
 pub(crate) fn run(file: &Path) -> Result<(), Failure> {
-    let site = Site::load(file).map_err(Failure::of_service)?;
+    let site = Site::load(file).map_err(ConfigError::of_service)?;
     logging::start(&site.node.map(|it| it.log).unwrap_or_default());
     quorate_recorder::run(file).map_err(|error| match error {
-        RecorderError::Config(error) => Failure::of_service(error),
+        RecorderError::Config(error) => ConfigError::of_service(error),
         RecorderError::Store(error) => error.into(),
         RecorderError::Io(_, ref cause) => {
             Failure::io(cause, error.to_string(), "check state_dir, and who owns that directory")

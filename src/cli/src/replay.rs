@@ -9,16 +9,16 @@ use clap::{Args, builder::ValueParser};
 use indicatif::{ProgressBar, ProgressStyle};
 use quorate_guest::explain::rfc3339;
 use quorate_guest::files::images::GuestFiles;
-use quorate_guest::replay::fork::{Fork, ForkError, Plan, create};
+use quorate_guest::replay::fork::{Fork, Plan, create};
 use quorate_guest::replay::gdb::{Copy, Server};
 use quorate_guest::replay::history::{Capture, Console, History};
-use quorate_guest::replay::{Moment, Rebuilt, ReplayError, Source, Wanted, begin};
+use quorate_guest::replay::{Moment, Rebuilt, Source, Wanted, begin};
 use quorate_guest::settings::Config;
 use quorate_protocol::log::Index;
 
 use super::{Exit, Failure};
 use crate::output::print;
-use crate::waiting::seconds;
+use crate::values::seconds;
 use output::{NewFile, Range};
 
 /// Most nodes' names appear in file names, SQL and metrics.
@@ -222,38 +222,6 @@ fn name(text: &str) -> Result<String, String> {
     match (1..=NAME_BYTES_MAX).contains(&text.len()) && text.chars().all(allowed) {
         true => Ok(text.to_owned()),
         false => Err(format!("use 1 to {NAME_BYTES_MAX} of a-z, 0-9 and -")),
-    }
-}
-
-impl From<ReplayError> for Failure {
-    fn from(error: ReplayError) -> Failure {
-        let what = error.to_string();
-        match error {
-            ReplayError::Log(error) => error.into(),
-            ReplayError::Config(error) => error.into(),
-            ReplayError::Checkpoint(error) => quorate_node::node::NodeError::Checkpoint(error).into(),
-            ReplayError::Guest(error) => quorate_node::node::NodeError::Guest(error).into(),
-            ReplayError::Damaged { .. } => Failure::new(
-                Exit::Data,
-                what,
-                "run `quorate log verify` to find the first damaged entry",
-            ),
-            ReplayError::Beyond { .. } => Failure::new(Exit::Data, what, "choose an earlier point in time"),
-            ReplayError::BeforeRetained { .. } => Failure::new(Exit::Data, what, "choose a later point in time"),
-            ReplayError::Io { error, .. } => Failure::io(&error, what, ""),
-        }
-    }
-}
-
-impl From<ForkError> for Failure {
-    fn from(error: ForkError) -> Failure {
-        let what = error.to_string();
-        match error {
-            ForkError::Taken(_) => Failure::new(Exit::Usage, what, "choose another name, or another --store"),
-            ForkError::File { error, .. } => Failure::io(&error, what, "name a new directory with --into"),
-            ForkError::Toml(_) => Failure::new(Exit::Data, what, ""),
-            ForkError::Replay(error) => error.into(),
-        }
     }
 }
 

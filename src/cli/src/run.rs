@@ -1,23 +1,18 @@
 //! `quorate run`.
 
-use std::io;
 use std::path::Path;
 
 use clap::Args;
-use machine::DefinitionError;
-use quorate_guest::checkpoint::LoadError;
-use quorate_guest::settings::{Config, Execution, Store};
-use quorate_guest::state::GuestError;
+use quorate_guest::settings::{Config, ConfigError, Execution, Store};
 use quorate_history::{Event, Service};
 use quorate_host::lifetime::end_with;
 use quorate_host::recorder::{Directory, note};
+use quorate_manage::install::check_restored;
 use quorate_node::node::{self, Launch, NodeError, Shutdown};
-use quorate_protocol::log::{CodecError, Index};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
 use super::{Exit, Failure, logging};
-use crate::install::check_restored;
 
 /// How to run.
 #[derive(Debug, Args)]
@@ -35,7 +30,7 @@ pub(super) struct RunArgs {
 
 /// Runs the node until SIGTERM, which drains it, or SIGINT.
 pub(super) fn run(file: &Path, arguments: &RunArgs) -> Result<(), Failure> {
-    let config = Config::at_start(file).map_err(Failure::of_service)?;
+    let config = Config::at_start(file).map_err(ConfigError::of_service)?;
     check_restored(file, &config, Exit::Config)?;
     let guest = config.cluster.guest.clone();
     logging::start(&config.log);
@@ -81,114 +76,8 @@ pub(super) fn run(file: &Path, arguments: &RunArgs) -> Result<(), Failure> {
             }
         });
         node::run(config, launch, shutdown).await.map_err(|error| match error {
-            NodeError::Guest(error) => crate::verdict::explain(&guest, error),
+            NodeError::Guest(error) => quorate_manage::verdict::explain(&guest, error),
             error => error.into(),
         })
     })
-}
-
-impl From<NodeError> for Failure {
-    fn from(error: NodeError) -> Failure {
-        let what = error.to_string();
-        if let NodeError::Guest(guest) | NodeError::Checkpoint(LoadError::Guest { error: guest, .. }) = &error
-            && guest.lacks_memory()
-        {
-            let fix = "stop other programs, raise this process's limit (ulimit -v), or reduce the guest's memory (guest.ram_mb)";
-            return Failure::new(Exit::Temporary, what, fix);
-        }
-        match error {
-            NodeError::Config(error) => error.into(),
-            NodeError::Log(error) => error.into(),
-            NodeError::Admin(error) => error.into(),
-            NodeError::Guest(error)
-            | NodeError::Checkpoint(LoadError::Guest {
-                error: error @ GuestError::Outline(_),
-                ..
-            }) => of_guest(&error, what),
-            NodeError::Outgrown(_) => {
-                Failure::new(Exit::Temporary, what, "start the node again: it reads its new settings")
-            }
-            NodeError::Checkpoint(LoadError::Log(error)) => error.into(),
-            NodeError::Checkpoint(LoadError::Copy(error)) => Failure::io(
-                &error,
-                what,
-                "state_dir needs free space, and the node's user must be able to write there",
-            ),
-            NodeError::Checkpoint(_) => Failure::new(
-                Exit::Data,
-                what,
-                "use the program version and guest files that wrote the checkpoint, or see docs/how-to/recovery.md: \
-                 the nodes' copies are newer than any backup; for missing blocks, see docs/how-to/damage.md",
-            ),
-            NodeError::NotInstalled(_) => Failure::new(Exit::Config, what, "install its package: the log names it"),
-            NodeError::FormerEngine { .. } => Failure::new(
-                Exit::Config,
-                what,
-                "install the program of commit d552e9f there, start the nodes, and run `quorate upgrade --allow-divergence`",
-            ),
-            NodeError::StartAgain(_) => Failure::new(Exit::Temporary, what, "start the node again"),
-            NodeError::SettingsChanged => Failure::new(Exit::Config, what, "start the shadow run again"),
-            NodeError::Genesis(error @ CodecError::FirstFormat) => error.at(Index(0)).into(),
-            NodeError::Genesis(_) => Failure::new(Exit::Data, what, ""),
-            NodeError::Order { .. } => Failure::new(
-                Exit::Config,
-                what,
-                "use the same cluster.toml on every host: new nodes come last, and a removed one keeps its place",
-            ),
-            NodeError::OtherLog { file, .. } => Failure::new(
-                Exit::Config,
-                what,
-                format!(
-                    "correct `store` in cluster.toml; if the database was lost, run `quorate db recover` on a host \
-                     that has a copy; or, to create the machine from scratch, remove {} on every host",
-                    file.display()
-                ),
-            ),
-            NodeError::Tap(netbridge::TapError::InUse { .. }) => Failure::new(Exit::Temporary, what, ""),
-            NodeError::Tap(_) => Failure::new(Exit::Permission, what, ""),
-            NodeError::Io { error, .. } => of_host(&error, what),
-            NodeError::Evicted(_) => Failure::new(
-                Exit::Divergence,
-                what,
-                "check this host's memory and disk; then run `quorate node readmit` on another node, and start this node again",
-            ),
-            NodeError::Stopped(_) => Failure::new(
-                Exit::Divergence,
-                what,
-                "keep the log and this output, and run `quorate db check`",
-            ),
-        }
-    }
-}
-
-fn of_host(error: &io::Error, what: String) -> Failure {
-    let fix = match error.kind() {
-        io::ErrorKind::AddrInUse => "stop the program that has this port, which `ss -tulpn` names",
-        _ => "run `quorate check` on this host",
-    };
-    Failure::io(error, what, fix)
-}
-
-/// `what`: the error in words.
-fn of_guest(error: &GuestError, what: String) -> Failure {
-    let (exit, fix) = match error {
-        GuestError::Outline(error) => (Exit::Config, error.fix()),
-        GuestError::Network(_) => (Exit::Config, "correct [network] in cluster.toml"),
-        GuestError::Machine(DefinitionError::Translation) => (
-            Exit::Permission,
-            "allow executable memory: MemoryDenyWriteExecute=no in the service's unit, execmem in the SELinux policy",
-        ),
-        GuestError::Machine(DefinitionError::NotBuilt { .. }) => {
-            (Exit::Config, "build the whole program: cargo build --release")
-        }
-        GuestError::MachineState(_) => (
-            Exit::Data,
-            "set guest.saved to a machine that this version saved with the same board, files and memory size",
-        ),
-        _ => (
-            Exit::Data,
-            "use files that were built for this board in [guest] of cluster.toml",
-        ),
-    };
-    Failure::new(exit, what, fix)
 }

@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use quorate_guest::settings::Config;
+use quorate_manage::operator::Signer;
+use quorate_manage::waiting::runtime;
 use quorate_node::admin::Client;
 use quorate_node::screen::{LocalSocket, relay};
 use quorate_protocol::log::{Act, SeatInput};
@@ -12,10 +14,9 @@ use tokio::net::UnixStream;
 use tokio::sync::mpsc;
 
 use super::admin::SocketArgs;
-use super::operator::{OperatorArgs, Signer};
+use super::operator::OperatorArgs;
 use super::{Exit, Failure};
 use crate::output::print;
-use crate::waiting::runtime;
 
 /// Arguments of `screen`.
 #[derive(Debug, Args)]
@@ -36,7 +37,7 @@ pub(super) fn screen(arguments: &ScreenArgs, config: impl FnOnce() -> Result<Con
     let (socket, seat) = (arguments.socket.path(config)?, arguments.seat);
     // What is wrong is said now, not when a viewer comes.
     Client::connect(&socket)?.screen(seat)?;
-    arguments.operator.signer(&socket)?;
+    arguments.operator.key().signer(&socket)?;
     runtime()?.block_on(async {
         let file = arguments.listen.display();
         let listener = LocalSocket::bind(&arguments.listen)
@@ -47,7 +48,7 @@ pub(super) fn screen(arguments: &ScreenArgs, config: impl FnOnce() -> Result<Con
                 viewer = listener.accept() => viewer,
                 _ = tokio::signal::ctrl_c() => return Ok(()),
             };
-            let signer = arguments.operator.signer(&socket)?;
+            let signer = arguments.operator.key().signer(&socket)?;
             let orders = signer.map(|signer| signing(signer, &socket)).transpose()?;
             let node = Client::connect(&socket)?.screen(seat)?;
             tokio::spawn(async move {

@@ -7,13 +7,15 @@ use clap::{Args, Subcommand};
 use comfy_table::Table;
 use machine::{SNAPSHOTS_MAX, SnapshotInfo};
 use quorate_guest::settings::Config;
+use quorate_manage::waiting::ask_soon;
+use quorate_manage::waiting::poll;
 use quorate_node::admin::Client;
 use quorate_protocol::log::{Act, SnapshotCommand, SnapshotName, SnapshotVerb};
 
-use super::admin::{ButtonArgs, ask_soon};
+use super::admin::ButtonArgs;
 use super::{Exit, Failure};
 use crate::output::{print, print_json, progress};
-use crate::waiting::{poll, seconds};
+use crate::values::seconds;
 
 /// After so long it says what it waits for.
 const TELL_AFTER: Duration = Duration::from_secs(5);
@@ -72,7 +74,7 @@ pub(super) fn snapshot(command: &Command, config: impl FnOnce() -> Result<Config
     if verb != SnapshotVerb::Create || before.is_none() {
         let name = arguments.name.clone();
         let command = SnapshotCommand { verb, name };
-        let signer = arguments.node.operator.signer(&socket)?;
+        let signer = arguments.node.operator.key().signer(&socket)?;
         let order = signer.map(|mut signer| signer.sign(Act::Snapshot(command.clone())));
         Client::connect(&socket)?.snapshot(command, order)?;
     }

@@ -217,7 +217,7 @@ fn show(status: &Status) -> String {
 /// What the database or the node's copy lacks.
 fn show_losses(status: &Status, row: &mut impl FnMut(&str, String)) {
     if let Some(what) = &status.behind {
-        row("", format!("{what}\n{}", super::recover::ADVICE));
+        row("", format!("{what}\n{}", quorate_manage::recover::ADVICE));
     }
     if let Some(why) = &status.copy_fault {
         row("copy", format!("incomplete: {why}"));

@@ -12,7 +12,7 @@ use quorate_guest::strict::compare::{Checkpoint, CompareError, Comparison};
 
 use super::{Exit, Failure};
 use crate::output::print;
-use crate::waiting::seconds;
+use crate::values::seconds;
 
 /// Entries of a millisecond in which a guest that waits executes nothing, before the command gives up.
 const IDLE_ENTRIES_MAX: u32 = 60_000;
@@ -134,25 +134,6 @@ impl Line<'_> {
             accesses_per_s: rate(checkpoint.accesses),
             instructions_per_s: rate(checkpoint.instructions),
             checkpoint,
-        }
-    }
-}
-
-impl From<CompareError> for Failure {
-    fn from(error: CompareError) -> Failure {
-        match error {
-            CompareError::Solo(error) => error.into(),
-            CompareError::Store(error) => error.into(),
-            CompareError::Hal(error) => Failure::new(
-                Exit::Database,
-                error.to_string(),
-                "check that the database is reachable, and that no other `quorate strict` is running for this machine",
-            ),
-            CompareError::Idle(_) => Failure::new(
-                Exit::Temporary,
-                error.to_string(),
-                "use fewer --instructions, or start the comparison later with --after",
-            ),
         }
     }
 }

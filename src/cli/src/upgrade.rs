@@ -16,7 +16,7 @@ use super::admin::SocketArgs;
 use super::operator::OperatorArgs;
 use super::{Exit, Failure};
 use crate::output::print;
-use crate::waiting::seconds;
+use crate::values::seconds;
 
 /// How often the command asks how far the nodes are.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
@@ -102,7 +102,7 @@ impl Upgrade<'_> {
     }
 
     fn order(&self, step: Step) -> Result<(), Failure> {
-        let signer = self.operator.signer(&self.socket)?;
+        let signer = self.operator.key().signer(&self.socket)?;
         let order = signer.map(|mut signer| signer.sign(Act::Upgrade(step.clone())));
         let is_cutover = matches!(step, Step::Switch { .. });
         match Client::connect(&self.socket)?.upgrade(step, order) {

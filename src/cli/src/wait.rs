@@ -1,22 +1,17 @@
 //! `quorate wait`: returns when this host may stop.
 
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use clap::Args;
-use quorate_recorder::site::Site;
-use quorate_recorder::survey::Survey;
+use quorate_manage::install::all_settings;
+use quorate_manage::wait::until_spare;
 
-use crate::output::print;
-use crate::waiting::{runtime, seconds};
-use crate::{Exit, Failure};
-
-const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// A node's word on the members can be so old.
-const STEADY: Duration = Duration::from_secs(4);
+use crate::Failure;
+use crate::values::seconds;
 
 #[derive(Debug, Args)]
-pub(super) struct WaitArgs {
+pub(crate) struct WaitArgs {
     /// Give up after this time, with exit code 75 [default: never]
     #[arg(long, value_name = "TIME", value_parser = seconds)]
     timeout: Option<Duration>,
@@ -27,85 +22,10 @@ pub(super) struct WaitArgs {
 
 /// It waits for all machines of this host, unless the one with the settings in `file` `is_named`.
 pub(super) fn wait(arguments: &WaitArgs, is_named: bool, file: Result<PathBuf, Failure>) -> Result<(), Failure> {
-    let all = crate::install::all_settings();
-    let files = if is_named || all.is_empty() { vec![file?] } else { all };
-    let (runtime, begun) = (runtime()?, Instant::now());
-    let (mut since, mut said) = (None, String::new());
-    loop {
-        let obstacles = files
-            .iter()
-            .map(|file| runtime.block_on(obstacle(Site::load(file)?, arguments.any)));
-        let obstacles = obstacles
-            .filter_map(Result::transpose)
-            .collect::<Result<Vec<_>, _>>()?
-            .join("; ");
-        since = obstacles.is_empty().then(|| since.unwrap_or_else(Instant::now));
-        match since {
-            Some(since) if since.elapsed() >= STEADY => {
-                return print(format!("{} host may stop\n", if arguments.any { "any one" } else { "this" }).as_bytes());
-            }
-            None if arguments.timeout.is_some_and(|timeout| begun.elapsed() >= timeout) => {
-                return Err(Failure::new(
-                    Exit::Temporary,
-                    format!("the time is up: {obstacles}"),
-                    "stop no host now; see `quorate check`",
-                ));
-            }
-            None if said != obstacles => eprintln!("waiting for {obstacles}"),
-            _ => {}
-        }
-        said = obstacles;
-        std::thread::sleep(LOOK_EVERY);
-    }
-}
-
-/// Waits until the machine of `site` can bear a restart of this host's services, if it has enough hosts for that.
-/// A host that finds no quorum is of no use to the machine anyway.
-pub(crate) fn until_bearable(site: &Site) -> Result<(), Failure> {
-    let survey = runtime()?.block_on(async { Ok::<_, Failure>(Survey::take(site, &site.hosts()?).await) })?;
-    match site.can_be_protected() && survey.tolerance.is_none_or(|it| it.spare_hosts >= 0) {
-        true => wait(
-            &WaitArgs {
-                timeout: None,
-                any: false,
-            },
-            true,
-            Ok(site.file.clone()),
-        ),
-        false => Ok(()),
-    }
-}
-
-async fn obstacle(site: Site, is_for_any: bool) -> Result<Option<String>, Failure> {
-    if site.is_removed() {
-        return Ok(None);
-    }
-    let site = site.updated().await?;
-    let survey = Survey::take(&site, &site.hosts()?).await;
-    let Some(tolerance) = &survey.tolerance else {
-        return Ok(Some(format!("{}: this host's node does not answer", site.machine)));
-    };
-    // A host that is on its way back is waited for: a script that has rebooted it goes on to the next one.
-    let may_stop =
-        !is_for_any && tolerance.may_fail.contains(&site.host) && (survey.stays_out(&site) || !site.can_be_protected());
-    match tolerance.spare_hosts > 0 || may_stop && !is_booting() {
-        true => Ok(None),
-        false if site.can_be_protected() => Ok(Some(format!("{}: {}", site.machine, tolerance.summary))),
-        false => Err(Failure::new(
-            Exit::Config,
-            format!(
-                "{} has too few hosts to bear the loss of one: {}",
-                site.machine, tolerance.summary
-            ),
-            "add a host, or accept that the guest pauses",
-        )),
-    }
-}
-
-/// Its services may not have been started yet.
-fn is_booting() -> bool {
-    let said = std::process::Command::new("systemctl")
-        .arg("is-system-running")
-        .output();
-    said.is_ok_and(|it| matches!(it.stdout.trim_ascii(), b"initializing" | b"starting"))
+    let all = all_settings();
+    until_spare(
+        &if is_named || all.is_empty() { vec![file?] } else { all },
+        arguments.any,
+        arguments.timeout,
+    )
 }

@@ -13,6 +13,7 @@ use quorate_guest::replay::{Moment, ReplayError, Seeker, Source};
 use quorate_guest::settings::Config;
 use quorate_guest::settings::web::origin;
 use quorate_host::clock;
+use quorate_manage::change::{Change, ChangeOptions};
 use quorate_node::admin::{Authority, Client, Status, WebSite};
 use quorate_node::node::{free_bytes, log_id};
 use quorate_node::screen::png;
@@ -26,7 +27,6 @@ use toml::{Table, Value};
 use super::admin::SocketArgs;
 use super::operator::{OperatorArgs, name_or_user};
 use super::{Exit, Failure};
-use crate::config::change::{Change, ChangeArgs};
 use crate::output::print;
 
 /// A token that somebody lost must end by itself.
@@ -141,10 +141,10 @@ fn enable(
     token: &TokenArgs,
     file: impl FnOnce() -> Result<PathBuf, Failure>,
 ) -> Result<(), Failure> {
-    let quiet = ChangeArgs {
-        json: true,
-        socket: token.socket.clone(),
-        ..ChangeArgs::by(&token.operator)
+    let quiet = ChangeOptions {
+        quiet: true,
+        socket: token.socket.socket.clone(),
+        ..ChangeOptions::by(&token.operator.key())
     };
     let mut change = Change::begin(&quiet, file)?;
     let mut wanted = change.present.clone();
@@ -219,7 +219,7 @@ fn new_token(
     let log = site.log.ok_or_else(early)?;
     let (issuer, key) = match operators.is_empty() {
         true => (token::ROOT.to_owned(), token::root_key(&config()?.cluster.key()?)),
-        false => arguments.operator.one_of(&operators)?,
+        false => arguments.operator.key().one_of(&operators)?,
     };
     let mut secret = [0; 32];
     getrandom::fill(&mut secret)

@@ -33,6 +33,7 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use quorate_host::failure::{Exit, Failure};
 use quorate_protocol::log::LogError;
 
 use cities::Distances;
@@ -149,6 +150,20 @@ pub enum DemoError {
         /// What the system said.
         error: io::Error,
     },
+}
+
+impl From<DemoError> for Failure {
+    fn from(error: DemoError) -> Failure {
+        let what = error.to_string();
+        match error {
+            DemoError::Store(error) => error.into(),
+            DemoError::Cluster(ClusterError::Topology(_)) => Failure::new(Exit::Permission, what, ""),
+            DemoError::Debian(DebianError::Config(error)) => error.into(),
+            DemoError::Debian(DebianError::Solo(error)) => error.into(),
+            DemoError::Debian(_) => Failure::new(Exit::Data, what, ""),
+            DemoError::Cluster(_) | DemoError::Io { .. } => Failure::new(Exit::Temporary, what, ""),
+        }
+    }
 }
 
 impl From<topology::TopologyError> for DemoError {

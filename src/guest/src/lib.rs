@@ -9,6 +9,7 @@ mod compat;
 pub mod convert;
 pub mod copy;
 pub mod explain;
+mod failures;
 pub mod files;
 pub mod import;
 pub mod moving;

@@ -7,11 +7,15 @@ pub mod confine;
 pub mod crash;
 #[doc(hidden)]
 pub mod durable;
+#[doc(hidden)]
+pub mod failure;
 pub mod lifetime;
 #[doc(hidden)]
 pub mod mounts;
 #[doc(hidden)]
 pub mod recorder;
+#[doc(hidden)]
+pub mod rights;
 #[doc(hidden)]
 pub mod space;
 pub mod text;

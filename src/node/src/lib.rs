@@ -5,6 +5,7 @@
 extern crate self as quorate_node;
 
 pub mod admin;
+mod failures;
 pub mod lan;
 #[doc(hidden)]
 pub mod load;

@@ -6,9 +6,9 @@ use clap::Args;
 use quorate_guest::backup::{Backups, Mended};
 use quorate_guest::copy::Directory;
 use quorate_guest::settings::Config;
+use quorate_manage::node_files::{as_node, lock};
 use quorate_store::checked::{self, CheckedFile};
 
-use crate::node_files::{as_node, lock};
 use crate::output::{print, print_json, progress};
 use crate::{Exit, Failure};
 

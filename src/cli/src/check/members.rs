@@ -1,11 +1,10 @@
 //! What only the built-in store can say about this host and the others.
 
 use quorate_guest::settings::{Config, Store};
+use quorate_manage::waiting::runtime;
 use quorate_node::admin::WholeStatus;
 use quorate_store::etcd::{self, standing, status};
 use quorate_store::{Finding, Verdict, member};
-
-use crate::waiting::runtime;
 
 /// Without a node's `status`, a member is asked.
 pub(super) fn health(config: &Config, status: Option<&WholeStatus>) -> Vec<Finding> {

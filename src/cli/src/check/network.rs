@@ -7,17 +7,19 @@ use std::process::Command;
 use netbridge::LinkWatch;
 use nix::unistd::{Uid, User};
 use quorate_guest::settings::{Config, Mode, routed_prefix};
+use quorate_manage::install::USER;
 use quorate_node::admin::Status;
 use quorate_node::lan;
 use quorate_store::{Finding, Verdict};
 
 use super::{output, segment};
-use crate::install::USER;
 
 /// The TAPs, their bridges, and the uplinks.
 pub(super) fn interfaces(config: &Config) -> Vec<Finding> {
     let machine = &config.cluster.machine;
-    let mut findings: Vec<Finding> = crate::tap::names(config).map(|name| tap(machine, name)).collect();
+    let mut findings: Vec<Finding> = quorate_root::tap::names(config)
+        .map(|name| tap(machine, name))
+        .collect();
     if let Ok(watch) = LinkWatch::new() {
         let nics = config.taps.iter().zip(&config.cluster.networks);
         let transparent = nics.filter(|(_, network)| network.mode == Mode::L2);

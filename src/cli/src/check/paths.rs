@@ -5,9 +5,8 @@ use quorate_guest::settings::{Config, Tap};
 use quorate_node::admin::probes::PathStatus;
 use quorate_node::lan::{bridge_of, floating};
 use quorate_protocol::reach::Hop;
+use quorate_root::{bridged, bypass};
 use quorate_store::{Finding, Verdict};
-
-use crate::tap::{bridged, bypass};
 
 const BR_NETFILTER: &str = "br_netfilter passes the bridge's packets to the firewall: let the chain `forward` accept them, \
     or with firewalld put the bridge into a zone";

@@ -5,12 +5,12 @@ use std::time::Duration;
 use quorate_guest::copy::{Directory, Reached, holders};
 use quorate_guest::recovery::{self, Found};
 use quorate_guest::settings::Config;
+use quorate_manage::recover::{ADVICE, NO_BLOCKS};
+use quorate_manage::waiting::runtime;
 use quorate_node::admin::Status;
 use quorate_store::{AnyLog, Finding, Verdict};
 
-use crate::recover::{ADVICE, NO_BLOCKS};
 use crate::status::show_checkpoints;
-use crate::waiting::runtime;
 
 pub(super) fn checkpoint(status: &Status) -> Option<Finding> {
     let verdict = match status.checkpoints?.is_overdue() {
@@ -71,5 +71,6 @@ pub(crate) fn standing(config: &Config, time_limit: Duration) -> Option<Finding>
 
 /// What to do about a database that lacks entries. A move closes its former store, which looks the same.
 pub(super) fn advice(config: &Config) -> String {
-    crate::moving::if_interrupted(config).map_or(ADVICE.to_owned(), |advice| format!("{advice}; otherwise {ADVICE}"))
+    quorate_manage::moving::if_interrupted(config)
+        .map_or(ADVICE.to_owned(), |advice| format!("{advice}; otherwise {ADVICE}"))
 }

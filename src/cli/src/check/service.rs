@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use quorate_guest::copy::Directory;
 use quorate_guest::settings::Config;
+use quorate_manage::waiting::poll;
 use quorate_node::admin::waits::waits_for;
 use quorate_store::{Finding, Verdict};
 
 use super::output;
-use crate::waiting::poll;
 
 /// A sound node may exit once or twice in a row, to run with other settings or as another version.
 const RESTARTS_MAX: u32 = 2;

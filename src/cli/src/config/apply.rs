@@ -8,13 +8,13 @@ use std::time::Duration;
 use clap::Args;
 use quorate_guest::settings::Config;
 use quorate_host::build;
+use quorate_manage::change::{Change, ChangeOptions, Scope};
 use quorate_node::admin::Client;
 
 use super::apply_own;
-use super::change::{Change, ChangeArgs, Scope};
 use crate::Failure;
 use crate::operator::OperatorArgs;
-use crate::waiting::seconds;
+use crate::values::seconds;
 
 /// Arguments of `guest apply`.
 #[derive(Debug, Args)]
@@ -38,10 +38,13 @@ pub(crate) fn apply(arguments: &ApplyArgs, file: PathBuf) -> Result<(), Failure>
         // Nodes of 0.1.0 take no proposal, but their own program can change them. Without it, the next step asks for an upgrade.
         let _ = Command::new(former).args(std::env::args_os().skip(1)).exec();
     }
-    let arguments = ChangeArgs {
+    let arguments = ChangeOptions {
         dry_run: arguments.dry_run,
         wait: arguments.wait,
-        ..ChangeArgs::by(&arguments.operator)
+        ..ChangeOptions::by(&arguments.operator.key())
     };
-    apply_own(&mut Change::begin(&arguments, || Ok(file))?, Scope::Everything)
+    super::change::tell(
+        &apply_own(&mut Change::begin(&arguments, || Ok(file))?, Scope::Everything)?,
+        false,
+    )
 }

@@ -1,15 +1,9 @@
 //! `quorate config`: the cluster's settings, changed in one place.
 
 pub(super) mod apply;
-mod blocks;
-pub(super) mod cdrom;
 pub(super) mod change;
-mod facts;
-pub(super) mod guest;
-mod minority;
+pub(super) mod disks;
 pub(super) mod nodes;
-pub(super) mod readdress;
-pub(super) mod resize;
 pub(super) mod set;
 
 use std::fs;
@@ -17,14 +11,15 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use clap::{Args, Subcommand};
-use quorate_guest::settings::{Config, LOCAL_KEYS, SharedSettings};
-use quorate_node::admin::{NodeState, Status};
+use quorate_guest::settings::{Config, SharedSettings};
+use quorate_manage::change::files::{apply, apply_own};
+use quorate_manage::change::{Change, Changed, Scope, settings};
+use quorate_manage::install::at;
 
 use crate::admin::SocketArgs;
-use crate::install::{self, at};
 use crate::output::{print, print_json};
 use crate::{Exit, Failure};
-use change::{Change, ChangeArgs, Scope};
+use change::{ChangeArgs, tell};
 
 const HEADING: &str = "# The settings of all hosts. A file that you name here is copied to them.\n\n";
 
@@ -61,21 +56,11 @@ pub(super) struct EditArgs {
     change: ChangeArgs,
 }
 
-/// Whether a node in this state checks proposals.
-fn follows(state: NodeState) -> bool {
-    matches!(state, NodeState::Ready | NodeState::Draining | NodeState::EdgeUnfit)
-}
-
-/// Whether enough nodes do so for a change.
-fn most_follow(status: &Status) -> bool {
-    2 * status.nodes.iter().filter(|node| follows(node.state)).count() > status.nodes.len()
-}
-
 /// `node_file`: this host's node.toml.
 pub(super) fn config(command: &ConfigCommand, node_file: impl Fn() -> Result<PathBuf, Failure>) -> Result<(), Failure> {
     let (arguments, file) = match command {
         ConfigCommand::Show { socket, json } => {
-            let status = change::settings(&socket.path(|| Ok(Config::in_force(&node_file()?)?))?)?;
+            let status = settings(&socket.path(|| Ok(Config::in_force(&node_file()?)?))?)?;
             let settings = status.text.parse::<SharedSettings>()?.for_people();
             return match json {
                 true => print_json(&serde_json::json!({ "entry": status.revision, "settings": settings.0 })),
@@ -85,53 +70,19 @@ pub(super) fn config(command: &ConfigCommand, node_file: impl Fn() -> Result<Pat
         ConfigCommand::Edit(arguments) => (arguments, None),
         ConfigCommand::Apply { file, edit } => (edit, Some(file)),
     };
-    let mut change = Change::begin(&arguments.change, node_file)?;
+    let options = arguments.change.options();
+    let mut change = Change::begin(&options, node_file)?;
     change.discards = arguments.discard_disks;
-    match file {
+    let changed = match file {
         Some(Some(file)) if file == Path::new("-") => apply(&mut change, Path::new("/dev/stdin"), Path::new("")),
         Some(Some(file)) => apply(&mut change, file, file.parent().unwrap_or(Path::new(""))),
         Some(None) => apply_own(&mut change, Scope::Devices),
         None => edit(&mut change),
-    }
-}
-
-/// Puts into force what this host's files say.
-fn apply_own(change: &mut Change<'_>, scope: Scope) -> Result<(), Failure> {
-    change.scope = scope;
-    let Some(host) = &change.host else {
-        return Err(Failure::new(
-            Exit::Usage,
-            "with --socket, there is no cluster.toml",
-            "name a file",
-        ));
     };
-    let (wanted, file) = (host.config.shared.clone(), install::cluster_table(&host.file)?.0);
-    let changed = change.make(wanted, file.parent().unwrap_or(Path::new("")))?;
-    change.tell(&changed)
+    tell(&changed?, arguments.change.json)
 }
 
-fn apply(change: &mut Change<'_>, file: &Path, directory: &Path) -> Result<(), Failure> {
-    change.scope = Scope::Keys;
-    let whole = SharedSettings::read_checked(file)?;
-    if let Some(host) = &change.host {
-        let own = install::cluster_table(&host.file)?.1;
-        if let Some(key) = LOCAL_KEYS
-            .into_iter()
-            .find(|key| whole.get(*key).is_some_and(|value| Some(value) != own.get(*key)))
-        {
-            let what = format!(
-                "{}: `{key}` is not one of the settings that the hosts share",
-                file.display()
-            );
-            let fix = "remove it; `quorate db move` changes the store, `quorate key change` the key, and a machine keeps its name";
-            return Err(Failure::new(Exit::Config, what, fix));
-        }
-    }
-    let changed = change.make(SharedSettings::of(whole), directory)?;
-    change.tell(&changed)
-}
-
-fn edit(change: &mut Change<'_>) -> Result<(), Failure> {
+fn edit(change: &mut Change<'_>) -> Result<Changed, Failure> {
     let shown = change.host.as_ref().map_or(&change.present, |host| &host.config.shared);
     let file = tempfile::Builder::new().prefix("quorate-").suffix(".toml").tempfile();
     let file = file.map_err(at(&std::env::temp_dir()))?.into_temp_path();

@@ -1,29 +1,18 @@
-//! `quorate node add`, `remove` and `replace`, and the invitations of a machine that runs.
+//! `quorate node add`, `remove`, `replace` and `readdress`, and `quorate invite`.
 
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use quorate_guest::settings::{
-    Cluster, ClusterNode, Config, Files, ROOT_KEY, SharedSettings, Store, read_node_key, spelling,
-};
-use quorate_membership::Host;
-use quorate_membership::change::{Action, Command, Facts, Refusal, Wish};
-use quorate_node::admin;
-use quorate_protocol::log::NodeId;
+use quorate_manage::change::nodes::{self, Role};
+use quorate_manage::change::{Change, readdress};
+use quorate_manage::init::explain_line;
+use quorate_manage::operator::OperatorKey;
 use quorate_protocol::log::signing::PublicKey;
-use quorate_store::etcd::status;
-use quorate_store::etcd::url::Member;
-use toml::{Table, Value};
 
-use super::change::{Change, ChangeArgs, Changed};
-use super::{facts, minority};
-use crate::init::{self, built_in};
-use crate::install::{self, Invitation, Secret, at};
+use super::change::ChangeArgs;
+use crate::Failure;
 use crate::operator::OperatorArgs;
 use crate::output::{print, print_json};
-use crate::waiting::runtime;
-use crate::{Exit, Failure};
 
 /// Arguments of `node add` and `node replace`.
 #[derive(Debug, Args)]
@@ -70,388 +59,57 @@ pub(crate) struct InviteArgs {
     operator_key: Option<PathBuf>,
 }
 
-fn nodes(settings: &mut SharedSettings) -> &mut Vec<Value> {
-    let nodes = settings.0.get_mut("node").and_then(Value::as_array_mut);
-    nodes.expect("the settings were checked")
+/// Arguments of `node readdress`.
+#[derive(Debug, Args)]
+pub(crate) struct ReaddressArgs {
+    /// A node or the witness with its new address, as in b=198.51.100.2; without a port, it keeps its own
+    #[arg(value_name = "NAME=ADDRESS", required = true)]
+    hosts: Vec<String>,
+    #[command(flatten)]
+    operator: OperatorArgs,
 }
 
-/// `settings` in which node `id` has `value` as its `key`.
-pub(super) fn with(mut settings: SharedSettings, id: NodeId, key: &str, value: Value) -> SharedSettings {
-    if let Some(Value::Table(node)) = nodes(&mut settings).get_mut(usize::from(id.0)) {
-        node.insert(key.to_owned(), value);
-    }
-    settings
-}
-
-/// The same in which `node` has `key` beside its others: what it has signed must count until checkpoints stand for it.
-pub(super) fn with_key(settings: SharedSettings, (id, node): (NodeId, &ClusterNode), key: PublicKey) -> SharedSettings {
-    if node.keys.contains(&key) {
-        return settings;
-    }
-    let keys: Vec<String> = node.keys.iter().chain([&key]).map(ToString::to_string).collect();
-    with(settings, id, "key", keys.into())
-}
-
-/// What a command has done, and what is left to do.
-#[derive(Default)]
-struct Outcome {
-    changed: Changed,
-    /// `None`: the change went through the log.
-    left: Option<String>,
-}
-
-/// Takes the steps of `command`. A new node gets `key`.
-fn carry_out(change: &mut Change<'_>, mut command: Command, key: Option<PublicKey>) -> Result<Outcome, Failure> {
-    let (name, is_dry, mut outcome) = (command.name.clone(), change.arguments.dry_run, Outcome::default());
-    let peer = match command.wish {
-        Wish::Add(peer) | Wish::AddWitness(peer) | Wish::Replace(peer) => peer,
-        Wish::Remove => SocketAddr::from(([0; 4], 0)),
-    };
-    let (mut facts, mut is_removed) = (facts::gather(change, Some(&change.status()?))?, false);
-    let mut next = command.next(&facts);
-    loop {
-        let (cluster, settings) = (change.present.cluster()?, change.present.clone());
-        let tell = |failure: Failure| match is_removed {
-            true => failure.after(&format!("the former node {name} is removed")),
-            false => failure,
-        };
-        let action = next.map_err(|refusal| tell(facts::explain(refusal, &name, &cluster)))?;
-        let id = |at: usize| NodeId(u16::try_from(at).expect("the settings bound their number"));
-        let host = change.host.as_ref().map(|host| (host, is_dry));
-        let wanted = match (action, host) {
-            (Action::Done, _) => return Ok(outcome),
-            (Action::Wait, _) if is_dry => return Ok(outcome),
-            (Action::Wait, _) => {
-                (next, facts) = wait_until_out(change, &mut command)?;
-                continue;
-            }
-            (Action::Remove(at), _) => Some(with(settings, id(at), "removed", true.into())),
-            (Action::Add { has_member }, _) => Some(with_node(settings, (&name, peer), key, has_member)),
-            (Action::SetWitness(peer), _) => Some(with_witness(settings, &facts.witnesses, &name, peer)),
-            (Action::AddKey(at), _) => key.map(|key| with_key(settings, (id(at), &cluster.nodes[at]), key)),
-            (Action::Announce, Some((host, false))) => {
-                minority::replace((host, true), (&name, peer), key)?; // before anything has changed
-                minority::announce(&host.config, &name, peer).map(|()| None)?
-            }
-            (Action::File, Some(host)) => {
-                let (changes, left) = minority::replace(host, (&name, peer), key)?;
-                change.say(&(super::change::show(&changes) + &left))?;
-                if change.arguments.json {
-                    eprint!("{left}");
-                }
-                (outcome.changed.changes, outcome.left) = (changes, Some(left));
-                None
-            }
-            (Action::Announce | Action::File, _) => None,
-        };
-        if let Some(wanted) = wanted {
-            let earlier = std::mem::replace(&mut outcome.changed, change.make(wanted, Path::new("")).map_err(tell)?);
-            outcome.changed.changes.splice(..0, earlier.changes);
-            if is_dry {
-                return Ok(outcome);
-            }
-        }
-        match action {
-            Action::Remove(_) => (is_removed, facts) = (true, facts::gather(change, None)?),
-            Action::SetWitness(Some(peer)) => wait_until_announced(change, &Member::beside(&name, peer))?,
-            _ => {}
-        }
-        next = command.next(&facts);
-    }
-}
-
-/// `settings` with the present `witnesses`, of which the one called `name` is at `peer`, or is none.
-pub(super) fn with_witness(
-    settings: SharedSettings,
-    witnesses: &[Host],
-    name: &str,
-    peer: Option<SocketAddr>,
-) -> SharedSettings {
-    let others = witnesses.iter().filter(|it| it.0 != name).cloned();
-    settings.with_witnesses(others.chain(peer.map(|peer| (name.to_owned(), peer))))
-}
-
-/// A `witness` that joins earlier may take itself for a host that was removed.
-fn wait_until_announced(change: &Change<'_>, witness: &Member) -> Result<(), Failure> {
-    let (cluster, runtime) = (&change.host_with_files()?.config.cluster, runtime()?);
-    let Store::Etcd(url) = &cluster.store else {
-        return Ok(());
-    };
-    change.wait("waiting for the store's members", || {
-        let roster = runtime.block_on(status::roster(url, &cluster.machine)).ok()??;
-        roster.members.iter().any(|it| it.1 == witness.address).then_some(())
-    })
-}
-
-/// Adds the witness, unless the store has it.
-pub(crate) fn add_witness(change: &mut Change<'_>, (name, peer): &Host) -> Result<(), Failure> {
-    carry_out(change, Command::new(name, Wish::AddWitness(*peer)), None).map(drop)
-}
-
-/// Returns the next step when the member of the removed node has no vote any more.
-fn wait_until_out(change: &mut Change<'_>, command: &mut Command) -> Result<(Result<Action, Refusal>, Facts), Failure> {
-    let is_out = || {
-        let facts = facts::gather(change, None).ok()?;
-        (command.clone().next(&facts) != Ok(Action::Wait)).then_some(facts)
-    };
-    let mut facts = change
-        .wait("waiting for its member to leave the store", is_out)
-        .map_err(|failure| {
-            let what = format!(
-                "{} is removed, but its member still votes, because the store's quorum needs it",
-                command.name
-            );
-            let fix = "keep its host running; start the hosts that `quorate status` misses, and run this command again";
-            Failure::new(failure.exit, what, fix)
-        })?;
-    if command.wish != Wish::Remove && change.refresh()? {
-        facts = facts::gather(change, None)?;
-    }
-    Ok((command.next(&facts), facts))
-}
-
-pub(crate) fn remove(arguments: &RemoveArgs, file: impl FnOnce() -> Result<PathBuf, Failure>) -> Result<(), Failure> {
-    let (mut change, name) = (Change::begin(&arguments.change, file)?, &arguments.name);
-    let changed = take_out(&mut change, name)?;
-    match change.arguments {
-        ChangeArgs { json: true, .. } => print_json(&changed),
-        ChangeArgs { dry_run: true, .. } => Ok(()),
-        _ => change.say(&format!(
-            "{name} is removed. If its host still exists, run `quorate leave` there.\n"
-        )),
-    }
-}
-
-/// Removes the node or the witness called `name`, and returns when its member has left the store.
-pub(crate) fn take_out(change: &mut Change<'_>, name: &str) -> Result<Changed, Failure> {
-    Ok(carry_out(change, Command::new(name, Wish::Remove), None)?.changed)
-}
-
-/// `node add` or `node replace`, as `wish` says.
 pub(crate) fn add(
-    arguments: &NewNodeArgs,
-    wish: fn(SocketAddr) -> Wish,
+    it: &NewNodeArgs,
+    role: Role,
     file: impl FnOnce() -> Result<PathBuf, Failure>,
 ) -> Result<(), Failure> {
-    let mut change = Change::begin(&arguments.change, file)?;
-    let cluster = change.present.cluster()?;
-    let replaces = matches!(wish(cluster.nodes[0].peer), Wish::Replace(_));
-    let (name, peer) = name_and_address(&arguments.node, replaces, &cluster, &facts::witnesses(&change))?;
-    if change.host.is_none() && arguments.node_key.is_none() && cluster.has_node_keys() {
-        let what = "an invitation has the cluster's secrets, which only its hosts know";
-        let fix = "on a host, run `quorate key node FILE`; repeat this command with its key as --node-key; then run `quorate invite NAME --key FILE` there";
-        return Err(Failure::new(Exit::Usage, what, fix));
-    }
-    let invites = !arguments.change.dry_run && arguments.node_key.is_none();
-    if let Some(host) = change.host.as_ref().filter(|_| invites) {
-        invitation(&host.file, &name)?; // before anything has changed
-    }
-    let (secret, key) = match arguments.node_key {
-        None if cluster.has_node_keys() => init::node_key().map(|(secret, key)| (Some(secret), Some(key)))?,
-        key => (None, key),
-    };
-    let Outcome { changed, left } = carry_out(&mut change, Command::new(&name, wish(peer)), key)?;
-    let invite = |file: &Path| {
-        let config = Config::in_force(file)?;
-        let mut invitation = invitation(file, &name)?;
-        invitation.secrets.extend(secret);
-        Ok::<_, Failure>(match &config.cluster.store {
-            Store::Etcd(url) if config.cluster.node_id(&name).is_none() => built_in::of_witness(&invitation, url),
-            _ => invitation,
-        })
-    };
-    let file = change.host.as_ref().filter(|_| invites).map(|host| &*host.file);
-    let invitation = file.map(invite).transpose()?.map(|it| it.to_string());
-    match invitation {
-        _ if arguments.change.json => print_json(&Added { changed, invitation }),
-        Some(invitation) => change.say(&init::explain_line(&name, &invitation, peer.ip())),
-        None if arguments.change.dry_run || left.is_some() => Ok(()),
-        None => change.say(&format!(
-            "{name} is added; `quorate invite {name} --key FILE` prints its invitation\n"
-        )),
-    }
-}
-
-#[derive(serde::Serialize)]
-struct Added {
-    #[serde(flatten)]
-    changed: Changed,
-    invitation: Option<String>,
-}
-
-/// Without a port, the address has that of the other nodes.
-fn name_and_address(text: &str, replaces: bool, cluster: &Cluster, witnesses: &[Host]) -> Result<Host, Failure> {
-    let (name, address) = text.split_once('=').unwrap_or((text, ""));
-    let former = cluster
-        .nodes
-        .iter()
-        .rfind(|node| node.name == name)
-        .map(|node| node.peer);
-    let former = witnesses.iter().find(|it| it.0 == name).map(|it| it.1).or(former);
-    let peer = match former {
-        None if replaces => return Err(facts::explain(Refusal::Unknown, name, cluster)),
-        Some(peer) if address.is_empty() && (replaces || witnesses.iter().any(|it| it.0 == name)) => Ok(peer),
-        _ if address.is_empty() => Err(format!("{text:?} has no IP address")),
-        _ => init::name(name).and_then(|_| spelling::address(address, former.unwrap_or(cluster.nodes[0].peer).port())),
-    };
-    let peer = peer.map_err(|what| Failure::new(Exit::Usage, what, "write NAME=ADDRESS, as in d=192.0.2.4"))?;
-    let mut external = cluster.translated().flat_map(|(_, nat)| &nat.external);
-    if external.any(|address| *address == peer.ip()) {
-        let what = format!("{} is an address of the guest", peer.ip());
-        return Err(Failure::new(Exit::Usage, what, "name the new host's own address"));
-    }
-    Ok((name.to_owned(), peer))
-}
-
-/// `settings` with a further node.
-fn with_node(
-    mut settings: SharedSettings,
-    (name, peer): (&str, SocketAddr),
-    key: Option<PublicKey>,
-    has_member: bool,
-) -> SharedSettings {
-    let mut node = Table::new();
-    let values = [
-        ("name", Some(name.to_owned())),
-        ("peer", Some(peer.to_string())),
-        ("key", key.map(|key| key.to_string())),
-    ];
-    node.extend(
-        values
-            .into_iter()
-            .filter_map(|(key, value)| Some((key.to_owned(), value?.into()))),
-    );
-    node.extend(has_member.then(|| ("store_member".to_owned(), true.into())));
-    nodes(&mut settings).push(node.into());
-    if let Some(Value::Table(witnesses)) = settings.0.get_mut("witnesses") {
-        witnesses.remove(name);
-    }
-    settings
-}
-
-/// The invitation of `node`, without its key. `file`: this node's settings.
-fn invitation(file: &Path, node: &str) -> Result<Invitation, Failure> {
-    let failed = |path: &Path| {
-        let path = path.display().to_string();
-        move |error: std::io::Error| {
-            let fix = "run it as root on a host that `quorate init` or `join` set up; otherwise use `quorate node add --node-key`";
-            Failure::io(&error, format!("{path}: {error}"), fix)
-        }
-    };
-    if let Some(unfinished) = crate::in_force::unfinished_move(file) {
-        return Err(Failure::new(Exit::Config, unfinished.found, unfinished.remedy));
-    }
-    let (cluster, secrets) = (file.with_file_name("cluster.toml"), file.with_file_name("secrets"));
-    let (config, files) = (crate::in_force::settings(file)?.in_force, Files::read(file)?);
-    files.check_believed(&config.shared)?;
-    let mut invitation = Invitation {
-        machine: config.cluster.machine.clone(),
-        node: node.to_owned(),
-        from: config.node.clone(),
-        cluster: match config.shared == config.own {
-            true => quorate_host::text::read(&cluster).map_err(failed(&cluster))?,
-            false => config.shared.on_host(&files.table).to_string(),
-        },
-        secrets: Vec::new(),
-    };
-    for entry in std::fs::read_dir(&secrets).map_err(failed(&secrets))? {
-        let path = entry.map_err(failed(&secrets))?.path();
-        let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        // That one is this host's own.
-        if name != install::NODE_KEY {
-            invitation
-                .secrets
-                .push((name, std::fs::read(&path).map_err(failed(&path))?));
-        }
-    }
-    let root_key = file.with_file_name(ROOT_KEY);
-    if root_key.exists() {
-        let bytes = std::fs::read(&root_key).map_err(failed(&root_key))?;
-        invitation.secrets.push((ROOT_KEY.to_owned(), bytes));
-    }
-    Ok(invitation)
-}
-
-/// `quorate invite`. `file`: this node's settings.
-pub(crate) fn invite(arguments: &InviteArgs, file: &Path) -> Result<(), Failure> {
-    let (config, name) = (Config::at_start(file)?, arguments.node.as_str());
-    let (mut invited, id) = (invitation(file, name)?, config.cluster.node_id(name));
-    if let (Store::Etcd(url), None) = (&config.cluster.store, id)
-        && let Some(at) = url.position(name)
-    {
-        let line = built_in::of_witness(&invited, url).to_string();
-        return print(init::explain_line(name, &line, url.members[at].address.ip()).as_bytes());
-    }
-    let Some(id) = id.filter(|id| *id != config.me) else {
-        let others = config.cluster.current_nodes().filter(|(id, _)| *id != config.me);
-        let names: Vec<&str> = others.map(|(_, node)| node.name.as_str()).collect();
-        let what = format!("{name} is not another node of {}", config.cluster.machine);
-        return Err(Failure::new(
-            Exit::Usage,
-            what,
-            format!("use one of {}, or `quorate node add`", names.join(", ")),
-        ));
-    };
-    let (node, mut text) = (config.cluster.node(id), String::new());
-    let secret: Option<Secret> = match &arguments.key {
-        Some(key) if !node.keys.contains(&read_node_key(key)?.public()) => {
-            let what = format!("{} is not the key that the settings list for {name}", key.display());
-            return Err(Failure::new(
-                Exit::Config,
-                what,
-                "name the file that `quorate key node` generated for it",
-            ));
-        }
-        Some(key) => Some((install::NODE_KEY.to_owned(), std::fs::read(key).map_err(at(key))?)),
-        None if node.keys.is_empty() => None,
+    let added = nodes::add(
+        &mut Change::begin(&it.change.options(), file)?,
+        &it.node,
+        role,
+        it.node_key,
+    )?;
+    let (name, peer) = &added.host;
+    match &added.invitation {
+        _ if it.change.json => print_json(&added),
+        Some(invitation) => print(explain_line(name, invitation, peer.ip()).as_bytes()),
+        None if it.change.dry_run || added.is_in_file => Ok(()),
         None => {
-            let (secret, key) = init::node_key()?;
-            text = add_key(arguments, (file, &config), id, key)?;
-            invited = invitation(file, name)?;
-            Some(secret)
+            print(format!("{name} is added; `quorate invite {name} --key FILE` prints its invitation\n").as_bytes())
         }
-    };
-    invited.secrets.extend(secret);
-    print((text + &init::explain_line(name, &invited.to_string(), node.peer.ip())).as_bytes())
+    }
 }
 
-/// Gives node `id` a further key: through the log, or in this host's file while too few nodes run for that. Returns what is left to do.
-fn add_key(
-    arguments: &InviteArgs,
-    (file, config): (&Path, &Config),
-    id: NodeId,
-    key: PublicKey,
-) -> Result<String, Failure> {
-    let status = admin::client::status(&config.admin.socket).ok();
-    let has_settings = || {
-        admin::Client::connect(&config.admin.socket)
-            .and_then(admin::Client::settings)
-            .is_ok()
-    };
-    let is_possible = status.as_ref().is_some_and(super::most_follow) && has_settings();
-    if config.cluster.revision.is_none() && !(is_possible && config.settings_from_log) {
-        return minority::add_key_in_file(file, config, &arguments.node, key);
+pub(crate) fn remove(it: &RemoveArgs, file: impl FnOnce() -> Result<PathBuf, Failure>) -> Result<(), Failure> {
+    let changed = nodes::take_out(&mut Change::begin(&it.change.options(), file)?, &it.name)?;
+    match it.change {
+        ChangeArgs { json: true, .. } => print_json(&changed),
+        ChangeArgs { dry_run: true, .. } => Ok(()),
+        _ => print(
+            format!(
+                "{} is removed. If its host still exists, run `quorate leave` there.\n",
+                it.name
+            )
+            .as_bytes(),
+        ),
     }
-    if !is_possible {
-        let settings = with_key(config.shared.clone(), (id, config.cluster.node(id)), key);
-        return minority::write(file, config, &settings, &arguments.node);
-    }
-    let quiet = ChangeArgs {
-        json: true,
-        ..ChangeArgs::by(&OperatorArgs::with(arguments.operator_key.clone()))
-    };
-    let mut change = Change::begin(&quiet, || Ok(file.to_owned()))?;
-    let node = change.present.cluster()?.nodes.get(usize::from(id.0)).cloned();
-    let node = node.ok_or_else(|| {
-        Failure::new(
-            Exit::Config,
-            "the running node does not know that node",
-            "use `quorate node add`",
-        )
-    })?;
-    change.make(with_key(change.present.clone(), (id, &node), key), Path::new(""))?;
-    Ok(format!(
-        "{} has a further key now. If its former host was stolen, use `quorate node replace` instead.\n",
-        node.name
-    ))
+}
+
+pub(crate) fn invite(it: InviteArgs, file: &Path) -> Result<(), Failure> {
+    print(nodes::invite(file, &it.node, it.key.as_deref(), &OperatorKey(it.operator_key))?.as_bytes())
+}
+
+pub(crate) fn readdress(it: &ReaddressArgs, file: &Path) -> Result<(), Failure> {
+    readdress::readdress(file, &it.hosts, &it.operator.key())
 }

@@ -10,15 +10,15 @@ use clap::{ArgGroup, Args};
 use machine::CpuCount;
 use machine::devices::virtio::mem::BLOCK_BYTES;
 use quorate_guest::settings::{Config, spelling};
+use quorate_manage::change::{Change, ChangeOptions};
 use quorate_node::admin::{Client, MemoryStatus, Status};
 use quorate_protocol::log::{Act, Size};
 use toml::Value;
 
-use super::change::{Change, ChangeArgs};
 use crate::admin::SocketArgs;
 use crate::operator::OperatorArgs;
 use crate::output::print;
-use crate::waiting::seconds;
+use crate::values::seconds;
 use crate::{Exit, Failure};
 
 /// What a node needs beside the guest's memory, in MiB: itself, what is stored, the guest's disks at first.
@@ -67,8 +67,8 @@ pub(crate) fn set(arguments: &SetArgs, node_file: impl Fn() -> Result<PathBuf, F
 }
 
 fn propose(arguments: &SetArgs, node_file: impl FnOnce() -> Result<PathBuf, Failure>) -> Result<(), Failure> {
-    let mut options = ChangeArgs::by(&arguments.operator);
-    (options.socket, options.wait) = (arguments.socket.clone(), options.wait.max(arguments.wait));
+    let mut options = ChangeOptions::by(&arguments.operator.key());
+    (options.socket, options.wait) = (arguments.socket.socket.clone(), options.wait.max(arguments.wait));
     let mut change = Change::begin(&options, node_file)?;
     let mut wanted = change.present.clone();
     if let Some(Value::Table(guest)) = wanted.0.get_mut("guest") {
@@ -76,7 +76,7 @@ fn propose(arguments: &SetArgs, node_file: impl FnOnce() -> Result<PathBuf, Fail
         guest.extend(arguments.cpus.map(|count| ("cpus".to_owned(), count.into())));
     }
     let changed = change.make(wanted, Path::new(""))?;
-    change.tell(&changed)
+    super::change::tell(&changed, false)
 }
 
 fn hot_plug(arguments: &SetArgs, socket: &Path) -> Result<(), Failure> {
@@ -91,7 +91,7 @@ fn hot_plug(arguments: &SetArgs, socket: &Path) -> Result<(), Failure> {
     if let Some(count) = size.cpus {
         check_cpus(cpus(socket)?, count)?;
     }
-    let signer = arguments.operator.signer(socket)?;
+    let signer = arguments.operator.key().signer(socket)?;
     let order = signer.map(|mut signer| signer.sign(Act::Resize(size)));
     Client::connect(socket)?.resize(size, order)?;
     if let Some(bytes) = ram_bytes {

@@ -75,7 +75,7 @@ pub(super) fn arguments(arguments: &DemoArgs) -> Result<Vec<OsString>, Failure> 
             files.extend(["--intruder".into(), intruder(arguments.intruder.as_deref())?.into()]);
         }
         let firmware = given(&arguments.firmware.clone().or_else(packaged_firmware), &FIRMWARE)?;
-        crate::import::judge_keys(crate::init::guest::microcontroller(&firmware)?)?;
+        quorate_manage::import::judge_keys(quorate_manage::init::guest::microcontroller(&firmware)?)?;
         files.extend(["--firmware".into(), firmware.into()]);
         return Ok(files);
     }

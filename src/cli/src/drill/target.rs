@@ -10,10 +10,10 @@ use quorate_guest::settings::Config;
 use quorate_node::admin::Status;
 use quorate_node::lan::{external, floating};
 use quorate_protocol::replica::Readiness;
+use quorate_root::routes;
 
 use super::DrillArgs;
 use super::client::{PING_EVERY, Pinger};
-use crate::tap::routes;
 use crate::{Exit, Failure};
 
 const ANSWER_WITHIN: Duration = Duration::from_millis(1500);

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use quorate_guest::settings::{Cluster, Config, Detect};
+use quorate_manage::waiting::runtime;
 use quorate_node::admin::{
     CheckpointStatus, DatabaseStatus, DigestVerdict, EvictedNode, NodeState, NodeStatus, unword,
 };
@@ -14,7 +15,6 @@ use quorate_store::heartbeats::{Heartbeats as _, Seen};
 use super::{StatusArgs, show_checkpoint, show_evicted, show_nodes, show_split};
 use crate::Failure;
 use crate::output::{print, print_json};
-use crate::waiting::runtime;
 
 pub(super) fn from_database(
     arguments: &StatusArgs,

@@ -118,12 +118,20 @@ impl Backups {
     }
 
     /// The same on the host of `config`. The guest's files are checked while they are read, and the checkpoint against its digest.
-    ///
-    /// # Errors
-    /// See [`Backups::take`].
+    /// All but those `of_root` are opened with the node's rights.
     #[doc(hidden)]
-    pub fn take_checked(&self, origin: &Origin<'_>, config: &Config, read: impl Fn(u64)) -> Result<Taken, BackupError> {
-        let (checks, cluster) = (Checks::new(config, false), &config.cluster);
+    pub fn take_checked(
+        &self,
+        origin: &Origin<'_>,
+        config: &Config,
+        of_root: &[PathBuf],
+        read: impl Fn(u64),
+    ) -> Result<Taken, BackupError> {
+        let state_dir = config.state_dir.metadata().map_err(at(&config.state_dir))?;
+        let (checks, cluster) = (
+            Checks::new(config, false).with_rights(state_dir, of_root),
+            &config.cluster,
+        );
         let files = GuestFiles::checked(&checks, cluster, &temporary_directory()).map_err(unusable)?;
         self.take_by(origin, (&checks, Some((cluster, &files))), read)
     }

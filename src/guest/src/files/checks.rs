@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex};
 use std::{fs, io};
 
 use diskimage::{Contents, OnDisk};
+use quorate_host::rights::as_owner_of;
 use quorate_store::checked::{self, CheckedFile, PIECE_BYTES};
 use quorate_store::copies::{seal, unseal};
 use quorate_store::notes::{Notes, Spot};
@@ -27,6 +28,8 @@ pub struct Checks {
     directory: PathBuf,
     /// This host does not begin the machine.
     follows: bool,
+    /// See [`Checks::with_rights`].
+    rights: Option<(fs::Metadata, Vec<PathBuf>)>,
     jobs: Sender<Job>,
 }
 
@@ -66,6 +69,7 @@ impl Checks {
                     .state_dir
                     .join(format!("{}.copy", config.cluster.machine))
                     .exists(),
+            rights: None,
             directory,
             jobs,
         }
@@ -124,15 +128,7 @@ impl Checks {
         }
     }
 
-    fn survey_file(&self, key: [u8; 32]) -> PathBuf {
-        let name = format!("{}.disk", hex::encode(key));
-        self.shared.state().surveys.insert(name.clone());
-        self.directory.join(name)
-    }
-}
-
-impl Opener for Checks {
-    fn open(&self, path: &Path) -> io::Result<Arc<dyn Contents>> {
+    fn open_checked(&self, path: &Path) -> io::Result<Arc<dyn Contents>> {
         let (key, shared) = (checked::key(path), &self.shared);
         if shared.is_node {
             shared.notes.begin();
@@ -151,6 +147,31 @@ impl Opener for Checks {
         state.files.insert(key, Arc::clone(&file));
         let jobs = self.jobs.clone();
         Ok(Arc::new(Reader { file, jobs }))
+    }
+
+    /// The same, which opens all files but those `of_root` with the rights of the owner of `state_dir`.
+    pub(crate) fn with_rights(self, state_dir: fs::Metadata, of_root: &[PathBuf]) -> Checks {
+        Checks {
+            rights: Some((state_dir, of_root.to_vec())),
+            ..self
+        }
+    }
+
+    fn survey_file(&self, key: [u8; 32]) -> PathBuf {
+        let name = format!("{}.disk", hex::encode(key));
+        self.shared.state().surveys.insert(name.clone());
+        self.directory.join(name)
+    }
+}
+
+impl Opener for Checks {
+    fn open(&self, path: &Path) -> io::Result<Arc<dyn Contents>> {
+        match &self.rights {
+            Some((state_dir, of_root)) if of_root.iter().all(|it| it != path) => {
+                as_owner_of(state_dir, || self.open_checked(path))
+            }
+            _ => self.open_checked(path),
+        }
     }
 
     fn digest(&self, path: &Path) -> Option<[u8; 32]> {

@@ -44,6 +44,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::LocalBoxFuture;
 use quorate_history::Data;
+use quorate_host::failure::{Exit, Failure};
 use quorate_host::recorder::note_repair;
 use quorate_membership::{Controller, Host, Rank, Reason, Roster, Step};
 use quorate_protocol::log::LogError;
@@ -110,6 +111,20 @@ pub enum MemberError {
     /// etcd, or the archive.
     #[error(transparent)]
     Store(#[from] LogError),
+}
+
+impl From<MemberError> for Failure {
+    fn from(error: MemberError) -> Failure {
+        let what = error.to_string();
+        match error {
+            MemberError::Removed => Failure::new(Exit::Config, what, "`quorate leave` clears this host"),
+            MemberError::Settings(_) => Failure::new(Exit::Config, what, "see docs/how-to/store.md"),
+            MemberError::Io { error, .. } => {
+                Failure::io(&error, what, "check state_dir, and the store's ports on this host")
+            }
+            MemberError::Store(error) => error.into(),
+        }
+    }
 }
 
 fn io_error(what: &str, path: &Path) -> impl FnOnce(io::Error) -> MemberError + use<> {

@@ -1,0 +1,112 @@
+//! The settings in a backup. They name the guest's files and the secrets as `quorate init` does, wherever the original has them.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use quorate_guest::backup::Backups;
+use quorate_guest::settings::{Config, SharedSettings, hash_in};
+use quorate_node::node::snapshot_times_file;
+use quorate_store::etcd::url::Member;
+use toml::{Table, Value};
+
+use crate::install::{self, at};
+use crate::node_files::as_node;
+use crate::{Exit, Failure};
+
+/// The names of a backup's items, and how they begin.
+pub(super) const CLUSTER: &str = "cluster.toml";
+pub(super) const SECRETS: &str = "secrets/";
+pub(super) const GUEST: &str = "guest/";
+pub(super) const SNAPSHOT_TIMES: &str = "snapshot-times";
+pub(super) const WITNESSES: &str = "witnesses.toml";
+/// A restored host gets the settings of a new one instead.
+pub(super) const NODE: &str = "node.toml";
+
+pub struct Gathered {
+    pub texts: Vec<(String, Vec<u8>)>,
+    pub files: Vec<(String, PathBuf)>,
+    /// The files that root's own settings name. The node can name others, so they are opened with its rights.
+    pub of_root: Vec<PathBuf>,
+}
+
+/// What a backup has of the settings in `file`.
+pub fn gather(file: &Path, config: &Config) -> Result<Gathered, Failure> {
+    let (cluster_file, own) = install::cluster_table(file)?;
+    let (mut cluster, fetched) = (config.shared.on_host(&own), config.logged_settings().fetched());
+    let mut texts = vec![(NODE.to_owned(), fs::read(file).map_err(at(file))?)];
+    let times = as_node(config, || fs::read(snapshot_times_file(config)))?;
+    texts.extend(times.map(|times| (SNAPSHOT_TIMES.to_owned(), times)));
+    let mut secrets = vec![(None, "key_file", "cluster.key", &config.cluster.key_file)];
+    if let Some(named) = config.cluster.web.as_ref().and_then(|web| web.certificate.as_ref()) {
+        secrets.push((Some("web"), "certificate", "web.crt", &named.chain));
+        secrets.push((Some("web"), "key_file", "web.key", &named.key_file));
+    }
+    for (table, key, name, path) in secrets {
+        let is_own = table.is_none_or(|table| own.get(table).is_some_and(|it| it.get(key).is_some()));
+        let bytes = match is_own || path.parent() == Some(&cluster_file.with_file_name(SECRETS)) {
+            true => fs::read(path),
+            false => as_node(config, || fs::read(path))?,
+        };
+        let name = format!("{SECRETS}{name}");
+        texts.push((name.clone(), bytes.map_err(at(path))?));
+        let table = match table {
+            Some(table) => inner(&mut cluster, table)?,
+            None => &mut cluster,
+        };
+        table.insert(key.to_owned(), name.into());
+    }
+    // A restored machine gets another store, so this one's password stays out.
+    cluster.remove("store");
+    cluster.remove("witnesses");
+    cluster.remove("approval");
+    let witnesses = SharedSettings::default().with_witnesses(config.cluster.witnesses().iter().map(Member::host));
+    texts.push((WITNESSES.to_owned(), witnesses.to_string().into_bytes()));
+    let guest = inner(&mut cluster, "guest")?;
+    let place = |path: &Path| match hash_in(path) {
+        Some(hash) => fetched.join(hash),
+        None => cluster_file.with_file_name("").join(path),
+    };
+    let of_root = config
+        .own
+        .paths()
+        .iter()
+        .filter(|it| hash_in(it).is_none())
+        .map(|it| place(it))
+        .collect();
+    install::each_path(guest, place);
+    let (moved, files) = install::moved_guest(&config.cluster.machine, guest);
+    *guest = moved;
+    texts.push((CLUSTER.to_owned(), cluster.to_string().into_bytes()));
+    let files = files.into_iter().map(|(path, name)| (format!("{GUEST}{name}"), path));
+    Ok(Gathered {
+        texts,
+        files: files.collect(),
+        of_root,
+    })
+}
+
+fn inner<'a>(cluster: &'a mut Table, name: &str) -> Result<&'a mut Table, Failure> {
+    let lacking = || {
+        Failure::new(
+            Exit::Config,
+            format!("the settings have no [{name}]"),
+            "run the command again",
+        )
+    };
+    cluster.get_mut(name).and_then(Value::as_table_mut).ok_or_else(lacking)
+}
+
+/// The names of all backups, or only the `wanted` one. There is at least one.
+pub fn chosen(backups: &Backups, directory: &Path, wanted: Option<&str>) -> Result<Vec<String>, Failure> {
+    let mut names = backups.names()?;
+    let fix = match names.last() {
+        Some(newest) => format!("the newest one is {newest}; `quorate backup list` shows all"),
+        None => "name the directory that `quorate backup` has written".to_owned(),
+    };
+    names.retain(|name| wanted.is_none_or(|wanted| wanted.trim_end_matches(".backup") == name));
+    if names.is_empty() {
+        let what = format!("{} has no backup {}", directory.display(), wanted.unwrap_or("at all"));
+        return Err(Failure::new(Exit::Usage, what, fix));
+    }
+    Ok(names)
+}

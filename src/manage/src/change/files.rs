@@ -1,0 +1,43 @@
+//! Changes that a file describes.
+
+use std::path::Path;
+
+use quorate_guest::settings::{LOCAL_KEYS, SharedSettings};
+
+use super::{Change, Changed, Scope};
+use crate::{Exit, Failure, install};
+
+/// Puts into force what this host's files say.
+pub fn apply_own(change: &mut Change<'_>, scope: Scope) -> Result<Changed, Failure> {
+    change.scope = scope;
+    let Some(host) = &change.host else {
+        return Err(Failure::new(
+            Exit::Usage,
+            "with --socket, there is no cluster.toml",
+            "name a file",
+        ));
+    };
+    let (wanted, file) = (host.config.shared.clone(), install::cluster_table(&host.file)?.0);
+    change.make(wanted, file.parent().unwrap_or(Path::new("")))
+}
+
+/// Puts the settings in `file` into force. A relative path in them is one from `directory`.
+pub fn apply(change: &mut Change<'_>, file: &Path, directory: &Path) -> Result<Changed, Failure> {
+    change.scope = Scope::Keys;
+    let whole = SharedSettings::read_checked(file)?;
+    if let Some(host) = &change.host {
+        let own = install::cluster_table(&host.file)?.1;
+        if let Some(key) = LOCAL_KEYS
+            .into_iter()
+            .find(|key| whole.get(*key).is_some_and(|value| Some(value) != own.get(*key)))
+        {
+            let what = format!(
+                "{}: `{key}` is not one of the settings that the hosts share",
+                file.display()
+            );
+            let fix = "remove it; `quorate db move` changes the store, `quorate key change` the key, and a machine keeps its name";
+            return Err(Failure::new(Exit::Config, what, fix));
+        }
+    }
+    change.make(SharedSettings::of(whole), directory)
+}

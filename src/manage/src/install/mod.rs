@@ -1,0 +1,405 @@
+//! Installs a node: `quorate init` on the first host of a machine, `quorate join` on the others.
+//!
+//! ```text
+//!   /etc/quorate/NAME/        cluster.toml, node.toml   root and the service's group may read them
+//!                     secrets/ cluster.key, node.key, certificates  only root; systemd hands them to the service
+//!                     root.key   only root, also in the services
+//!   /var/lib/quorate/NAME/    the node's own
+//!   /var/lib/quorate/NAME.guest/  the files the guest is made from: only root may write them
+//! ```
+//! An [`Invitation`] carries the settings and secrets to the next host, and the database carries the guest's files
+//! ([`files`]): nobody copies anything by hand.
+
+pub mod files;
+mod invitation;
+mod resolvers;
+mod settings;
+
+pub use invitation::{Invitation, InvitationError, Secret};
+pub use quorate_guest::settings::each_path;
+pub use quorate_host::rights::USER;
+pub use resolvers::name_servers;
+pub(crate) use settings::moved_guest;
+pub use settings::{MachineSpec, NODE_KEY, NetworkSpec, NewNode, interfaces, node_toml};
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, chown, fchown, lchown};
+use std::path::{Path, PathBuf};
+
+use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
+use nix::unistd::User;
+use quorate_guest::files::{disks, progress, unpacked};
+use quorate_guest::settings::{Config, ConfigError, Disk, Files, LoggedSettings, ROOT_KEY, Witness};
+use quorate_node::node::log_id;
+use toml::Table;
+
+use crate::{Exit, Failure};
+use files::GuestFile;
+
+/// Settings of each machine.
+pub const SETTINGS: &str = "/etc/quorate";
+/// Files of each machine.
+pub const STATE: &str = "/var/lib/quorate";
+
+/// How folders begin whose settings do not count yet.
+const UNFINISHED: &str = ".new-";
+/// This file lies beside the settings until `quorate restore` is complete.
+pub(crate) const RESTORING: &str = "restoring";
+
+/// Where the files are that a machine's guest is made from.
+#[must_use]
+pub fn guest_folder(machine: &str) -> PathBuf {
+    // No machine has a dot in its name.
+    Path::new(STATE).join(format!("{machine}.guest"))
+}
+
+/// What to do on a host that has no part in `machine` any more.
+pub fn clear_host(machine: &str) -> String {
+    format!("clear this host with `quorate leave --machine {machine}`")
+}
+
+/// Fails with `exit` while `quorate restore` has yet to write the machine whose settings are in `file`: a node would begin a new one.
+/// A node that has followed a log goes on, whatever the command has left.
+pub fn check_restored(file: &Path, config: &Config, exit: Exit) -> Result<(), Failure> {
+    let machine = &config.cluster.machine;
+    if !file.with_file_name(RESTORING).exists() || log_id::file(&config.state_dir, machine).exists() {
+        return Ok(());
+    }
+    let fix =
+        format!("wait for `quorate restore`, or run it again if it has ended; `quorate destroy {machine}` gives it up");
+    Err(Failure::new(
+        exit,
+        format!("the restore of {machine} is unfinished"),
+        fix,
+    ))
+}
+
+/// Why nothing was installed.
+#[derive(Debug, thiserror::Error)]
+pub enum InstallError {
+    /// There is such a machine.
+    #[error("{}: this host already has a machine with this name", .0.display())]
+    Exists(PathBuf),
+    /// Another `quorate init` or `join` runs.
+    #[error("another machine is being set up on this host")]
+    Busy,
+    /// The package was not installed.
+    #[error("this host has no user {USER}")]
+    NoUser,
+    /// A file.
+    #[error("{}: {error}", path.display())]
+    File {
+        /// Which.
+        path: PathBuf,
+        /// Why.
+        error: io::Error,
+    },
+    /// Who wrote the invitation wants something else.
+    #[error(transparent)]
+    Invitation(#[from] InvitationError),
+    /// The settings cannot work.
+    #[error(transparent)]
+    Config(#[from] ConfigError),
+    /// The database.
+    #[error(transparent)]
+    Log(#[from] quorate_protocol::log::LogError),
+    /// What the database has is not what was sent there.
+    #[error("{0}")]
+    Files(String),
+}
+
+/// Settings that are written but not yet active. If this value is dropped, they are removed.
+#[derive(Debug)]
+pub struct Prepared {
+    staged: Staged,
+    /// As the node will read them.
+    pub config: Config,
+}
+
+/// The files of a node's or a witness's settings, in a directory that does not count yet.
+#[derive(Debug)]
+pub(crate) struct Staged {
+    folder: tempfile::TempDir,
+    /// Nobody else prepares anything meanwhile.
+    _lock: File,
+    machine: String,
+    user: User,
+    /// They take the place of the settings of a witness, which becomes a node.
+    replaces_witness: bool,
+}
+
+impl Staged {
+    /// Writes `texts` under their names, and the secrets of `invitation`.
+    fn new(invitation: &Invitation, texts: &[(&str, &str)]) -> Result<Staged, InstallError> {
+        let machine = invitation.machine.clone();
+        let there = Path::new(SETTINGS).join(&machine);
+        let replaces_witness = is_for_witness(invitation, &there);
+        if there.exists() && !replaces_witness {
+            return Err(InstallError::Exists(there));
+        }
+        let user = User::from_name(USER).ok().flatten().ok_or(InstallError::NoUser)?;
+        fs::create_dir_all(SETTINGS).map_err(at(Path::new(SETTINGS)))?;
+        let lock = File::open(SETTINGS).map_err(at(Path::new(SETTINGS)))?;
+        lock.try_lock().map_err(|_| InstallError::Busy)?;
+        remove_leftovers(Path::new(SETTINGS));
+        let state_dir = Path::new(STATE).join(&machine);
+        LoggedSettings::at(&state_dir, &machine)
+            .forget()
+            .map_err(at(&state_dir))?;
+        let folder = tempfile::Builder::new().prefix(UNFINISHED).tempdir_in(SETTINGS);
+        let folder = folder.map_err(at(Path::new(SETTINGS)))?;
+        let (root, group) = (folder.path(), Some(user.gid.as_raw()));
+        chown(root, None, group).map_err(at(root))?;
+        fs::set_permissions(root, PermissionsExt::from_mode(0o750)).map_err(at(root))?;
+        for (name, text) in texts {
+            let path = root.join(name);
+            write(&path, text.as_bytes(), 0o640)?;
+            chown(&path, None, group).map_err(at(&path))?;
+        }
+        let secrets = root.join("secrets");
+        fs::create_dir(&secrets).map_err(at(&secrets))?;
+        fs::set_permissions(&secrets, PermissionsExt::from_mode(0o700)).map_err(at(&secrets))?;
+        for (name, bytes) in &invitation.secrets {
+            let directory = if name == ROOT_KEY { root } else { &secrets };
+            write(&directory.join(name), bytes, 0o600)?;
+        }
+        Ok(Staged {
+            folder,
+            _lock: lock,
+            machine,
+            user,
+            replaces_witness,
+        })
+    }
+
+    pub fn path(&self) -> &Path {
+        self.folder.path()
+    }
+
+    /// See [`Prepared::finish`].
+    pub fn finish(self) -> Result<PathBuf, InstallError> {
+        let to = Path::new(SETTINGS).join(&self.machine);
+        if self.replaces_witness {
+            let exchanged = renameat2(AT_FDCWD, self.path(), AT_FDCWD, &to, RenameFlags::RENAME_EXCHANGE);
+            return exchanged.map_err(io::Error::from).map_err(at(&to)).map(|()| to);
+        }
+        fs::rename(self.folder.path(), &to).map_err(at(&to))?;
+        let _ = self.folder.keep(); // there is nothing left to remove
+        Ok(to)
+    }
+}
+
+/// Whether `directory` has the settings of a witness with the name and the store of this `invitation`.
+fn is_for_witness(invitation: &Invitation, directory: &Path) -> bool {
+    let witness = Witness::load(&directory.join(Witness::FILE))
+        .ok()
+        .filter(|it| it.name == invitation.node);
+    let key = witness.and_then(|it| fs::read(it.store.key_file).ok());
+    key.is_some_and(|key| invitation.secrets.iter().any(|it| it.1 == key))
+}
+
+/// Writes the settings of a witness's invitation.
+pub(crate) fn stage_witness(invitation: &Invitation) -> Result<(Staged, Witness), InstallError> {
+    let staged = Staged::new(invitation, &[(Witness::FILE, &invitation.cluster)])?;
+    let witness = Witness::load(&staged.folder.path().join(Witness::FILE))?;
+    if witness.name != invitation.node || witness.machine != invitation.machine {
+        return Err(InvitationError::OTHER_NAMES.into());
+    }
+    Ok((staged, witness))
+}
+
+impl Prepared {
+    /// Writes the settings of an invitation.
+    ///
+    /// # Errors
+    /// The machine is here already, a file cannot be written, or the settings cannot work.
+    pub fn new(invitation: &Invitation) -> Result<Prepared, InstallError> {
+        let machine = invitation.machine.clone();
+        let names = (invitation.node.as_str(), invitation.from.as_str());
+        let node_toml = |uplinks: &[String]| settings::node_toml_for(&invitation.cluster, &machine, names, uplinks);
+        let node = node_toml(&[]);
+        let staged = Staged::new(
+            invitation,
+            &[("cluster.toml", &invitation.cluster), ("node.toml", &node)],
+        )?;
+        let root = staged.folder.path();
+        let file = root.join("node.toml");
+        let uplinks = quorate_node::lan::uplinks(&Config::at_start(&file)?);
+        let watching = node_toml(&uplinks);
+        fs::write(&file, watching)
+            .and_then(|()| File::open(&file)?.sync_all())
+            .map_err(at(&file))?;
+        let config = Config::at_start(&file)?;
+        // Both became names of files, and lines of settings.
+        if config.node != invitation.node || config.cluster.machine != machine {
+            return Err(InvitationError::OTHER_NAMES.into());
+        }
+        Ok(Prepared { staged, config })
+    }
+
+    /// systemd would do that, too, but the node may be started without it.
+    fn create_state_dir(&self) -> Result<&Path, InstallError> {
+        let (state_dir, user) = (&self.config.state_dir, &self.staged.user);
+        fs::create_dir_all(state_dir).map_err(at(state_dir))?;
+        chown(state_dir, Some(user.uid.as_raw()), Some(user.gid.as_raw())).map_err(at(state_dir))?;
+        fs::set_permissions(state_dir, PermissionsExt::from_mode(0o750)).map_err(at(state_dir))?;
+        Ok(state_dir)
+    }
+
+    /// Makes this host's member begin the built-in store when it starts.
+    pub(crate) fn found_store(&self) -> Result<(), InstallError> {
+        let file = quorate_store::member::found_file(self.create_state_dir()?, &self.staged.machine);
+        write_state(&file, &[])
+    }
+
+    pub(crate) fn replaces_witness(&self) -> bool {
+        self.staged.replaces_witness
+    }
+
+    /// Where node.toml is until the settings are active.
+    pub fn node_file(&self) -> PathBuf {
+        self.staged.folder.path().join("node.toml")
+    }
+
+    /// Puts a file that only root may read beside the settings.
+    pub(crate) fn add_private(&self, name: &str, bytes: &[u8]) -> Result<(), InstallError> {
+        write(&self.staged.folder.path().join(name), bytes, 0o600)
+    }
+
+    /// Creates the folder for the guest's files. root writes only into folders that only root can change: otherwise the
+    /// service's user could redirect the writes.
+    ///
+    /// # Errors
+    /// It cannot be written.
+    pub fn guest_folder(&self) -> Result<PathBuf, InstallError> {
+        let folder = guest_folder(&self.staged.machine);
+        // Those of an earlier machine would take the new files for damage.
+        let _ = fs::remove_dir_all(quorate_store::checked::directory(
+            &self.config.state_dir,
+            &self.staged.machine,
+        ));
+        fs::create_dir_all(&folder).map_err(at(&folder))?;
+        self.share(&folder, 0o750)?;
+        Ok(folder)
+    }
+
+    /// Lets the service read a file.
+    ///
+    /// # Errors
+    /// It is not there.
+    pub fn share(&self, path: &Path, mode: u32) -> Result<(), InstallError> {
+        chown(path, None, Some(self.staged.user.gid.as_raw())).map_err(at(path))?;
+        fs::set_permissions(path, PermissionsExt::from_mode(mode)).map_err(at(path))
+    }
+
+    /// Activates the settings. Returns their folder.
+    ///
+    /// # Errors
+    /// The same machine was created by somebody else in the meantime.
+    pub fn finish(self) -> Result<PathBuf, InstallError> {
+        self.create_state_dir()?;
+        self.staged.finish()
+    }
+}
+
+/// Copies the guest's files to where its nodes look for them. Holes stay holes, and compressed disks are unpacked.
+///
+/// # Errors
+/// One cannot be read or written.
+pub fn copy_guest(prepared: &Prepared, files: &[(PathBuf, String)]) -> Result<Vec<GuestFile>, InstallError> {
+    let folder = prepared.guest_folder()?;
+    remove_leftovers(&folder);
+    let copy = |(from, name): &(PathBuf, String)| {
+        let path = folder.join(name);
+        let unpacks = |disk: &Disk| !disk.raw && (disk.image == path || disk.backing.contains(&path));
+        let contents: &dyn diskimage::Contents = match prepared.config.cluster.guest.disks.iter().any(unpacks) {
+            true => &unpacked::file(from, &folder)?,
+            false => &disks::file(from)?,
+        };
+        // The source may be this very file, of a machine that had the same name.
+        let copy = tempfile::Builder::new()
+            .prefix(UNFINISHED)
+            .tempfile_in(&folder)
+            .map_err(at(&folder))?;
+        let copied = diskimage::copy(contents, copy.as_file(), progress::begin("copying", from));
+        copied
+            .and_then(|()| copy.persist(&path)?.sync_all())
+            .map_err(at(&path))?;
+        prepared.share(&path, 0o640)?;
+        GuestFile::read(&path).map_err(at(&path))
+    };
+    files.iter().map(copy).collect()
+}
+
+/// Removes what an interrupted command left: keys, or a part of an image.
+fn remove_leftovers(directory: &Path) {
+    for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
+        if entry.file_name().to_string_lossy().starts_with(UNFINISHED) {
+            let _ = fs::remove_dir_all(entry.path()).or_else(|_| fs::remove_file(entry.path())); // somebody else was faster
+        }
+    }
+}
+
+/// The cluster's settings as they are written, and their file, which is `node_file` or one that it names.
+pub(crate) fn cluster_table(node_file: &Path) -> Result<(PathBuf, Table), InstallError> {
+    let files = Files::read(node_file)?;
+    Ok((files.cluster_file().to_owned(), files.table))
+}
+
+/// A new file.
+pub fn create(path: &Path, mode: u32) -> Result<File, InstallError> {
+    File::options()
+        .write(true)
+        .create_new(true)
+        .mode(mode)
+        .open(path)
+        .map_err(at(path))
+}
+
+fn write(path: &Path, bytes: &[u8], mode: u32) -> Result<(), InstallError> {
+    let mut file = create(path, mode)?;
+    file.write_all(bytes).and_then(|()| file.sync_all()).map_err(at(path))
+}
+
+pub fn at(path: &Path) -> impl FnOnce(io::Error) -> InstallError {
+    let path = path.to_owned();
+    move |error| InstallError::File { path, error }
+}
+
+/// Replaces a file in a node's `state_dir` by one that belongs to the owner of that. It follows no link: the directory is the service's.
+pub(crate) fn write_state(path: &Path, bytes: &[u8]) -> Result<(), InstallError> {
+    let owner = path.with_file_name(".").metadata().map_err(at(path))?;
+    let _ = fs::remove_file(path); // there is one only after an interrupted attempt
+    write(path, bytes, 0o600)?;
+    lchown(path, Some(owner.uid()), Some(owner.gid())).map_err(at(path))
+}
+
+/// Writes all of `text` or nothing, with the owner and mode of the file `like`.
+pub(crate) fn replace_file(file: &Path, text: &str, like: &Path) -> Result<(), InstallError> {
+    let make_alike = |new: &fs::File| {
+        let like = like.metadata()?;
+        fchown(new, Some(like.uid()), Some(like.gid()))?;
+        new.set_permissions(like.permissions())
+    };
+    quorate_host::durable::replace(file, text.as_bytes(), make_alike).map_err(at(file))
+}
+
+/// The files called `name` of all machines on this host.
+pub fn of_machines(name: &str) -> Vec<PathBuf> {
+    let machines = fs::read_dir(SETTINGS).into_iter().flatten().flatten();
+    let finished = machines.filter(|entry| !entry.file_name().to_string_lossy().starts_with('.'));
+    let mut files: Vec<PathBuf> = finished.map(|entry| entry.path().join(name)).collect();
+    files.retain(|file| file.exists());
+    files.sort_unstable();
+    files
+}
+
+/// Those of all nodes and witnesses on this host.
+pub fn all_settings() -> Vec<PathBuf> {
+    let own = Some(Path::new(SETTINGS).join("node.toml")).filter(|file| file.exists());
+    own.into_iter()
+        .chain(of_machines("node.toml"))
+        .chain(of_machines(Witness::FILE))
+        .collect()
+}

@@ -1,0 +1,30 @@
+//! What an operator does to a machine: installing, changing, moving, recovering, restoring and removing it.
+//!
+//! This library parses no command line, and prints nothing. It returns its results, and tells a [`report::Reporter`] of the steps.
+
+#![doc(hidden)]
+#![allow(missing_docs)] // only our own crates use it
+#![deny(clippy::print_stdout, clippy::print_stderr)]
+
+pub mod backup;
+pub mod change;
+pub mod fate;
+pub mod import;
+pub mod in_force;
+pub mod init;
+pub mod install;
+pub mod moving;
+mod neighbours;
+pub mod node_files;
+pub mod operator;
+pub mod recover;
+pub mod rekey;
+pub mod removal;
+pub mod report;
+pub mod restore;
+pub mod services;
+pub mod verdict;
+pub mod wait;
+pub mod waiting;
+
+use quorate_host::failure::{Exit, Failure};

@@ -1,0 +1,86 @@
+//! Starts and restarts a machine's services on this host.
+
+use std::path::Path;
+use std::process::Command;
+
+use quorate_recorder::site::Site;
+
+use crate::install::SETTINGS;
+use crate::report::step;
+use crate::{Exit, Failure};
+
+/// The name of its unit, and the command that it runs.
+pub type Service = (&'static str, &'static str);
+
+pub(crate) const NODE: Service = ("quorate", "run");
+pub(crate) const MEMBER: Service = ("quorate-store", "store");
+pub(crate) const RECORDER: Service = ("quorate-recorder", "recorder");
+
+pub(super) fn has_systemd() -> bool {
+    Path::new("/run/systemd/system").is_dir()
+}
+
+pub fn systemctl(arguments: &[&str]) -> Result<(), Failure> {
+    match Command::new("systemctl").args(arguments).status() {
+        Ok(status) if status.success() => Ok(()),
+        _ => Err(Failure::new(
+            Exit::Temporary,
+            format!("`systemctl {}` has failed", arguments.join(" ")),
+            "check that the package is installed, and run that yourself; the settings are complete",
+        )),
+    }
+}
+
+/// Enables and starts `services` of `machine` where systemd runs. Returns what to tell.
+pub(super) fn start_services(machine: &str, services: &[Service], no_start: bool) -> Result<String, Failure> {
+    let start = |(service, command): &Service| {
+        let unit = format!("{service}@{machine}.service");
+        if no_start || !has_systemd() {
+            let first = if *command == "run" {
+                format!(" after `quorate --machine {machine} tap`")
+            } else {
+                String::new()
+            };
+            return Ok(format!(
+                "start it with `systemctl enable --now {unit}`, or `quorate --machine {machine} {command}`{first}\n"
+            ));
+        }
+        systemctl(&["enable", "--quiet", "--now", "--no-block", &unit])?;
+        Ok(format!(
+            "{unit} is starting; `quorate check --machine {machine}` shows its state\n"
+        ))
+    };
+    services.iter().map(start).collect()
+}
+
+/// Whether the package's services run with the settings in `file`.
+pub(crate) fn is_packaged(file: &Path) -> bool {
+    has_systemd() && file.canonicalize().is_ok_and(|file| file.starts_with(SETTINGS))
+}
+
+/// Runs `systemctl` with these `options` for the `services` of `machine`.
+fn control(options: &[&str], machine: &str, services: &[Service]) -> Result<(), Failure> {
+    let units = Vec::from_iter(services.iter().map(|it| format!("{}@{machine}.service", it.0)));
+    systemctl(&Vec::from_iter(
+        options.iter().copied().chain(units.iter().map(String::as_str)),
+    ))
+}
+
+/// Returns before a node serves, because that may need other hosts.
+pub fn restart(site: &Site, services: &[Service]) -> Result<(), Failure> {
+    let names = |name: &dyn Fn(&Service) -> String| {
+        Vec::from_iter(services.iter().filter(|it| **it != RECORDER).map(name)).join(" and ")
+    };
+    if !is_packaged(&site.file) {
+        return step(format!("now restart {}\n", names(&|it| format!("`quorate {}`", it.1))));
+    }
+    control(&["restart", "--no-block"], &site.machine, services)?;
+    // This waits for the job above, so the next host finds the new member.
+    if services.contains(&MEMBER) {
+        control(&["start"], &site.machine, &[MEMBER])?;
+    }
+    step(format!(
+        "restarting {}\n",
+        names(&|it| format!("{}@{}", it.0, site.machine))
+    ))
+}

@@ -144,7 +144,15 @@ fn change_keys(lab: &mut Lab) {
                 .contains("the former keys still count")
         );
         paste(lab, "b", &change, &said);
-        HOSTS.iter().for_each(|host| drop(lab.on(host, &finish)));
+        let (lab, finish) = (&*lab, &finish);
+        // With the built-in store, the hosts take turns by themselves.
+        for hosts in HOSTS.chunks(if lab.nodes.len() == 2 { 3 } else { 1 }) {
+            std::thread::scope(|threads| {
+                hosts
+                    .iter()
+                    .for_each(|host| drop(threads.spawn(move || lab.on(host, finish))))
+            });
+        }
         wait_until_protected(lab, "c");
     });
     assert_eq!(["repair a", "quorum-lost a"].map(|it| recorded(lab, "a", it)), [0, 0]);

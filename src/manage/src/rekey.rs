@@ -13,7 +13,7 @@ use quorate_store::{Finding, Verdict};
 
 use crate::in_force::unfinished_move;
 use crate::install::{at, replace_file};
-use crate::report::step;
+use crate::report::{note, step};
 use crate::services::{self, MEMBER, NODE, RECORDER};
 use crate::waiting::{poll, runtime};
 use crate::{Exit, Failure, init, wait};
@@ -206,6 +206,11 @@ fn check_hosts_answer<'a>(mut site: Site, rings: impl Iterator<Item = &'a Ring>,
             runtime.block_on(hosts.ask(at, &request, ANSWER_WITHIN)).err()?
         ))
     };
+    for (name, _) in site.peers().iter().filter(|it| is_last && !hosts.names.contains(&it.0)) {
+        note(format!(
+            "warning: {name} has no member that could be asked; if it has not got its line, its node is cut off until then"
+        ));
+    }
     let mut faults = Vec::new();
     let answer = || {
         faults = hosts.names.iter().enumerate().filter_map(fault).collect();

@@ -5,11 +5,13 @@ use std::time::{Duration, Instant};
 
 use quorate_recorder::site::Site;
 use quorate_recorder::survey::Survey;
+use quorate_store::{Etcd, Missing};
 
 use crate::report::{note, step};
 use crate::waiting::runtime;
 use crate::{Exit, Failure};
 
+const STORE_TIMEOUT: Duration = Duration::from_secs(10);
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// A node's word on the members can be so old.
 const STEADY: Duration = Duration::from_secs(4);
@@ -48,11 +50,26 @@ pub fn until_spare(files: &[PathBuf], any: bool, timeout: Option<Duration>) -> R
 
 /// Waits until the machine of `site` can bear a restart of this host's services, if it has enough hosts for that.
 /// A host that finds no quorum is of no use to the machine anyway.
+///
+/// Of two hosts that wait at once, one gets the turn. The other one waits again, and then sees that restart.
 pub(crate) fn until_bearable(site: &Site) -> Result<(), Failure> {
-    let survey = runtime()?.block_on(async { Ok::<_, Failure>(Survey::take(site, &site.hosts()?).await) })?;
-    match site.can_be_protected() && survey.tolerance.is_none_or(|it| it.spare_hosts >= 0) {
-        true => until_spare(std::slice::from_ref(&site.file), false, None),
-        false => Ok(()),
+    let (runtime, url) = (runtime()?, site.store.url());
+    let survey = runtime.block_on(async { Ok::<_, Failure>(Survey::take(site, &site.hosts()?).await) })?;
+    if !site.can_be_protected() || survey.tolerance.is_some_and(|it| it.spare_hosts < 0) {
+        return Ok(());
+    }
+    let wait = || until_spare(std::slice::from_ref(&site.file), false, None);
+    if site.members().is_empty() {
+        return wait();
+    }
+    let store = || Etcd::open(&url, &site.machine, STORE_TIMEOUT, Missing::Refuse);
+    loop {
+        let last = runtime.block_on(async { store().await?.last_turn().await })?;
+        wait()?;
+        if runtime.block_on(async { store().await?.take_turn(last).await })? {
+            return Ok(());
+        }
+        note("another host restarts first");
     }
 }
 

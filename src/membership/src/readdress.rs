@@ -20,6 +20,8 @@ pub struct Facts {
 /// One step. Each has no effect if it was taken before.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Action {
+    /// Wait until the machine can bear the loss of a host: the connections of the one before may just have broken.
+    Wait,
     /// Change the settings through the log.
     Log,
     /// Put the addresses into the roster, if the store has a quorum. The members at the former ones then leave.
@@ -48,7 +50,7 @@ pub enum Refusal {
 /// # Errors
 /// See [`Refusal`].
 pub fn plan(facts: &Facts) -> Result<Vec<Action>, Refusal> {
-    use Action::{Announce, File, Log, RestartMember, RestartNode};
+    use Action::{Announce, File, Log, RestartMember, RestartNode, Wait};
     let voters = || facts.hosts.iter().filter(|it| it.vote.is_some());
     let has_quorum = !facts.hosts.is_empty() && tolerance(&facts.hosts).spare_hosts >= 0;
     if facts.moving.len() > 1 && (has_quorum || facts.has_majority) {
@@ -65,6 +67,7 @@ pub fn plan(facts: &Facts) -> Result<Vec<Action>, Refusal> {
         }
     }
     Ok(match (facts.has_majority, has_quorum) {
+        (true, _) if working.is_some() => vec![Wait, Log, Announce, File, RestartMember],
         (true, _) => vec![Log, Announce, File, RestartMember],
         (false, true) => vec![Announce, File, RestartMember, RestartNode],
         (false, false) => vec![File, RestartMember, RestartNode, Announce],

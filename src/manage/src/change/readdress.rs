@@ -43,17 +43,9 @@ pub fn readdress(file: &Path, hosts: &[String], operator: &OperatorKey) -> Resul
             .collect(),
     )?;
     let (actions, mut has_quorum) = (plan(&facts).map_err(explain)?, true);
-    // The connections of the host before this one may just have broken with its former address.
-    if facts.has_majority
-        && facts
-            .hosts
-            .iter()
-            .any(|it| it.vote == Some(Ok(())) && facts.moving.contains(&it.name))
-    {
-        wait::until_bearable(&site)?;
-    }
     for action in actions {
         match action {
+            Action::Wait => wait::until_bearable(&site)?,
             Action::Log => change_settings(&site, &moves, operator)?,
             // A node may announce the same at this moment, and a witness may have yet to learn where the nodes are.
             Action::Announce => has_quorum = announce(&site, &moves)? || announce(&load()?, &moves)?,

@@ -95,7 +95,7 @@ impl World {
                 {
                     self.boot_with_settings(at)
                 }
-                Action::RestartMember | Action::RestartNode => {}
+                Action::Wait | Action::RestartMember | Action::RestartNode => {}
             }
             (0..self.below(40)).for_each(|_| self.stir().unwrap());
             (0..self.hosts.len()).for_each(|at| self.power_on(at)); // a step may have cut the power

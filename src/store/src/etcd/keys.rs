@@ -5,6 +5,7 @@
 //!   provisional                 exists until `quorate db recover` has opened the store
 //!   epoch, membership           `Epoch` and `Roster` of `quorate_membership`, with checksums; the epoch's covers the generation
 //!   full                        exists while appends must wait for the archives
+//!   turn                        a command writes it before it restarts its host; only its revision counts
 //!   archive/MEMBER              this member has an archive
 //!   machine/NAME                [`Marker`]
 //!   data/NAME|lease, |node/ID, |beat/ID    the lease, each node's starts, and its heartbeat
@@ -29,6 +30,7 @@ pub(crate) const GENERATION: &str = "generation";
 pub(crate) const PROVISIONAL: &str = "provisional";
 pub(crate) const EPOCH: &str = "epoch";
 pub(crate) const ROSTER: &str = "membership";
+pub(crate) const TURN: &str = "turn";
 pub(crate) const FULL: &str = "full";
 pub(crate) const ARCHIVES: &str = "archive/";
 pub(crate) const MACHINES: &str = "machine/";

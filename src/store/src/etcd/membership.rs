@@ -10,7 +10,7 @@ use tracing::info;
 
 use super::Etcd;
 use super::client::{Client, unavailable};
-use super::keys::{ARCHIVES, ROSTER, decode, decode_checked, encode_checked};
+use super::keys::{ARCHIVES, ROSTER, TURN, decode, decode_checked, encode_checked};
 use super::proto::Txn;
 use super::quorum::At;
 use super::status::reports;
@@ -136,6 +136,25 @@ impl Etcd {
     pub async fn roster(&self) -> Result<Roster, LogError> {
         let pair = self.run(&Txn::default().get(ROSTER)).await?.one();
         Ok(pair.and_then(|pair| decode_checked(&pair, 0)).unwrap_or_default())
+    }
+
+    /// The last turn that a host has taken to restart.
+    #[doc(hidden)]
+    pub async fn last_turn(&self) -> Result<u64, LogError> {
+        Ok(self
+            .run(&Txn::default().get(TURN))
+            .await?
+            .one()
+            .map_or(0, |pair| pair.revision))
+    }
+
+    /// Takes the turn after the `last` one. False: another host has taken it.
+    #[doc(hidden)]
+    pub async fn take_turn(&self, last: u64) -> Result<bool, LogError> {
+        Ok(self
+            .run(&Txn::default().if_revision(TURN, last).put(TURN, Vec::new()))
+            .await?
+            .succeeded)
     }
 
     /// The etcd that has answered last.

@@ -399,7 +399,9 @@ fn of_member(it: &WholeMember, newest: u64, machine: &str) -> Finding {
         (Some(fault), _) if state == MemberState::Unreachable => (
             format!("{state}: {fault}"),
             Verdict::Look,
-            format!("start {unit} on {name}, and check the firewalls"),
+            format!(
+                "start {unit} on {name}, and check the firewalls; a host that has missed `quorate key change` needs that"
+            ),
         ),
         (Some(fault), _) if it.trouble == Some(Trouble::Queued) => {
             (format!("{state}: {fault}"), Verdict::Look, "wait".to_owned())

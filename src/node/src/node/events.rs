@@ -217,7 +217,16 @@ impl<L: Log> Node<L> {
             AuditAction::Upgraded => "takes a step of an upgrade, or of a change of settings".to_owned(),
             AuditAction::Readmitted(node) => format!("readmits node {}", self.admin.node_name(node)),
         };
-        tracing::info!(operator, "an operator {action}");
+        match deed {
+            AuditAction::Pressed(button) => {
+                tracing::info!(operator, %button, "an operator presses a button of the guest's board")
+            }
+            AuditAction::Resized(size) => tracing::info!(operator, %size, "an operator changes the guest's size"),
+            AuditAction::Readmitted(node) => {
+                tracing::info!(operator, node = %self.admin.node_name(node), "an operator readmits a node")
+            }
+            _ => tracing::info!(operator, "an operator {action}"),
+        }
         if matches!(self.replica.role(), Role::Sequencer(_)) {
             note(Event::SignedCommand {
                 operator: operator.into(),

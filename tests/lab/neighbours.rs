@@ -46,6 +46,43 @@ fn a_second_machine_gets_no_address_and_no_port_of_the_first() {
         .for_each(|host| drop(lab.on(host, "systemctl start --no-block multi-user.target")));
     wait_until_protected(&lab, "a");
     [FLOATING[0], "10.9.0.51"].iter().for_each(|it| lab.wait_answering(it));
+
+    let pid = |unit: &str| format!("$(systemctl show -P MainPID {unit})");
+    let reaches = |unit: &str, path: &str| {
+        let enter = format!(
+            "nsenter -t {} -m -U -S $(id -u quorate) -G $(id -g quorate) --preserve-credentials",
+            pid(unit)
+        );
+        lab.try_on("a", &format!("{enter} test -r {path}")).is_ok()
+    };
+    for path in [
+        "/var/lib/quorate/gate/admin.sock",
+        "/var/lib/quorate/gate/gate.copy",
+        "/var/lib/quorate/gate.guest",
+        "/etc/quorate/gate/cluster.toml",
+        "/run/credentials/quorate@gate.service/secrets_node.key",
+        &format!("/proc/{}/root/var/lib/quorate/gate", pid("quorate@gate")),
+    ] {
+        assert!(reaches("quorate@gate", path), "{path}");
+        assert!(
+            !reaches("quorate@door", path) && !reaches("quorate-store@door", path),
+            "{path}"
+        );
+    }
+    assert!(!reaches("quorate@door", "/etc/quorate/door/root.key"));
+
+    // A file that machines share stays usable.
+    let is_warned = || {
+        lab.on("a", "quorate --machine door check --json; true")
+            .contains("files of the machine gate")
+    };
+    assert!(!is_warned());
+    lab.on(
+        "a",
+        "cp /root/freertos.elf /var/lib/quorate && sed -i s,door.guest/,, /etc/quorate/door/cluster.toml &&
+         systemctl daemon-reload && systemctl restart quorate@door",
+    );
+    assert!(is_warned());
 }
 
 #[test]
@@ -54,8 +91,7 @@ fn root_takes_no_address_and_no_file_from_what_the_node_has_written() {
     let Some(lab) = start(2) else { return };
     lab.on(
         "a",
-        "quorate backup /root/backups && systemctl stop quorate@door && install -m 600 /root/freertos.elf /srv/private &&
-         sed -i '1i settings_from_log = false' /etc/quorate/door/node.toml",
+        "quorate backup /root/backups && systemctl stop quorate@door && install -m 600 /root/freertos.elf /srv/private",
     );
     let own = lab.on("a", "cat /etc/quorate/door/cluster.toml");
     let forged = own
@@ -67,12 +103,24 @@ fn root_takes_no_address_and_no_file_from_what_the_node_has_written() {
         postcard::to_stdvec(&kept).unwrap(),
     )
     .unwrap();
-    let rules = lab.on("a", "systemctl restart quorate-lan@door && quorate tap && ip rule");
-    assert!(rules.contains(FLOATING[0]) && !rules.contains("10.9.0.77"), "{rules}");
     refuses(
         &lab,
         "a",
         "quorate backup --force /root/backups",
-        "which its user may not read",
+        "/srv/private: Permission denied",
     );
+    refuses(&lab, "a", "quorate invite b", "no root has approved");
+    assert!(
+        lab.on("a", "quorate check --json; true")
+            .contains("no root has approved")
+    );
+    for without_key in ["true", "rm root.key; sed -i '1i settings_from_log = false' node.toml"] {
+        let rules = lab.on(
+            "a",
+            &format!(
+                "cd /etc/quorate/door; {without_key}; systemctl restart quorate-lan@door && quorate tap && ip rule"
+            ),
+        );
+        assert!(rules.contains(FLOATING[0]) && !rules.contains("10.9.0.77"), "{rules}");
+    }
 }

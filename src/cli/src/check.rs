@@ -134,6 +134,7 @@ fn of_node(arguments: &CheckArgs, file: &Path, config: &Config) -> Result<Vec<Fi
         findings.extend(service::failure(config));
     }
     findings.extend(service::ownership(config));
+    findings.extend(service::isolation(file, config));
     findings.extend(status.ok().and_then(recovery::checkpoint));
     findings.extend(recovery::no_checkpoints(config));
     findings.extend(members::health(config, whole.as_ref().ok()));

@@ -54,7 +54,7 @@ pub(super) fn start_services(machine: &str, services: &[Service], no_start: bool
 }
 
 /// Whether the package's services run with the settings in `file`.
-pub(crate) fn is_packaged(file: &Path) -> bool {
+pub fn is_packaged(file: &Path) -> bool {
     has_systemd() && file.canonicalize().is_ok_and(|file| file.starts_with(SETTINGS))
 }
 

@@ -1,10 +1,13 @@
 //! Why systemd cannot run the node.
 
 use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorate_guest::copy::Directory;
 use quorate_guest::settings::Config;
+use quorate_manage::install::{STATE, all_settings};
+use quorate_manage::services::is_packaged;
 use quorate_manage::waiting::poll;
 use quorate_node::admin::waits::waits_for;
 use quorate_store::{Finding, Verdict};
@@ -69,4 +72,22 @@ pub(super) fn ownership(config: &Config) -> Option<Finding> {
         let remedy = format!("stop the node, and run `chown -R --reference={path} {path}`");
         Finding::new("copy", "belongs to another user than state_dir", Verdict::Look, &remedy)
     })
+}
+
+/// Whether the node's service sees the files of another machine. `file`: its own settings.
+pub(super) fn isolation(file: &Path, config: &Config) -> Option<Finding> {
+    let (machine, all) = (&config.cluster.machine, all_settings());
+    let pid = (is_packaged(file) && all.len() > 1).then(|| property(&format!("quorate@{machine}"), "MainPID"))??;
+    let seen = PathBuf::from(format!("/proc/{}/root{STATE}", pid.trim()));
+    let mut names = all.iter().filter_map(|file| file.parent()?.file_name()?.to_str());
+    let other = names.find(|name| name != machine && seen.join(name).exists())?;
+    let remedy = format!(
+        "run `systemctl daemon-reload`, and restart quorate@{machine} and quorate-store@{machine}; if this stays, see security.md"
+    );
+    Some(Finding::new(
+        "isolation",
+        format!("the node can reach the files of the machine {other}"),
+        Verdict::Look,
+        &remedy,
+    ))
 }

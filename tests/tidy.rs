@@ -124,13 +124,13 @@ fn words(code: &str) -> impl Iterator<Item = &str> {
         .filter(|word| !word.is_empty())
 }
 
-/// A file's code without its comments and its inline tests.
+/// A file's code without its comments, its inline tests, and the lines that only keep a released path.
 fn code_of(file: &Path) -> String {
     let text = fs::read_to_string(file).unwrap();
     let (mut code, mut previous, mut is_test) = (String::new(), "", false);
     for line in text.lines().filter(|line| !line.trim_start().starts_with("//")) {
         is_test |= ["#[cfg(test)]", "#[test]"].contains(&previous) && line.ends_with('{');
-        if !is_test {
+        if !is_test && !line.starts_with("pub use crate::compat::") {
             code.extend(["\n", line]);
         }
         is_test &= line != "}";
@@ -196,7 +196,7 @@ fn arrows(package: &str) -> BTreeMap<String, BTreeSet<String>> {
         if !root.contains(&format!("mod {};", path[0])) || path.contains(&"test") {
             continue;
         }
-        let code = code_of(&file).replace("pub use crate::compat::", ""); // that only keeps a released path
+        let code = code_of(&file);
         let used = arrows.entry(path[0].to_owned()).or_default();
         for prefix in ["crate::", &"super::".repeat(path.len())] {
             for item in names_after(prefix, &code) {
@@ -256,7 +256,7 @@ fn the_product_uses_no_released_type_that_has_a_successor() {
     ];
     let mut complaints = Vec::new();
     for file in files("rs") {
-        let (name, code) = (name(&file), code_of(&file).replace("pub use crate::compat::", ""));
+        let (name, code) = (name(&file), code_of(&file));
         if !name.contains("/src/") || name.contains("test") || name.contains("/compat") {
             continue;
         }

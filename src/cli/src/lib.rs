@@ -56,7 +56,8 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use netbridge::guard;
-use quorate_manage::install::SETTINGS;
+use quorate_manage::install::{SETTINGS, check_restored, of_machines};
+use quorate_manage::moving::on_witness;
 use quorate_root::tap;
 
 pub use compat::install;
@@ -290,6 +291,11 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     }
     let ((command, event), post) = (recorded.unzip(), |event| recorder::post(own.as_ref().ok()?, event));
     event.and_then(post);
+    if !matches!(cli.command, Command::Run(_) | Command::Store(_) | Command::Recorder) {
+        logging::start_quiet();
+        quorate_manage::report::to(&output::Terminal);
+        quorate_guest::files::progress::observe(meter::show);
+    }
     let Err(failure) = dispatch(cli, own.clone()) else {
         return Exit::Done.into();
     };
@@ -303,17 +309,11 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
 
 /// `own`: the settings of this host's node or witness.
 fn dispatch(cli: Cli, own: Result<PathBuf, Failure>) -> Result<(), Failure> {
-    if !matches!(cli.command, Command::Run(_) | Command::Store(_) | Command::Recorder) {
-        logging::start_quiet();
-        quorate_manage::report::to(&output::Terminal);
-        quorate_guest::files::progress::observe(meter::show);
-    }
     let place = || settings(cli.config.as_deref(), cli.machine.as_deref());
     let file = || member::unless_witness(place()?);
     let config = || Config::in_force(&file()?).map_err(Failure::from);
     let at_start = || Config::at_start(&file()?).map_err(Failure::from);
-    let restored =
-        || config().and_then(|it| quorate_manage::install::check_restored(&file()?, &it, Exit::Temporary).map(|()| it));
+    let restored = || config().and_then(|it| check_restored(&file()?, &it, Exit::Temporary).map(|()| it));
     let of_service = || Config::for_root(&file()?).map_err(ConfigError::of_service);
     let named = (cli.config.is_some() || cli.machine.is_some()).then(place);
     let witness = || place().map_or(Ok(None), |file| member::witness(&file));
@@ -361,9 +361,7 @@ fn dispatch(cli: Cli, own: Result<PathBuf, Failure>) -> Result<(), Failure> {
         Command::Upgrade(arguments) => upgrade::upgrade(&arguments, config),
         Command::Replay(arguments) => replay::replay(&arguments, config),
         Command::Log(command) => log::log(&command, config),
-        Command::Db(db::DbCommand::Move(_)) if let Some(witness) = witness()? => {
-            Err(quorate_manage::moving::on_witness(&witness))
-        }
+        Command::Db(db::DbCommand::Move(_)) if let Some(witness) = witness()? => Err(on_witness(&witness)),
         Command::Db(command) => db::db(&command, file(), config),
         Command::Sql(arguments) => sql::sql(&arguments, &config()?),
         Command::Key(command) => key(command, own),
@@ -435,7 +433,7 @@ fn settings(config: Option<&Path>, machine: Option<&str>) -> Result<PathBuf, Fai
     if own.exists() {
         return Ok(own);
     }
-    match quorate_manage::install::of_machines("node.toml").as_slice() {
+    match of_machines("node.toml").as_slice() {
         [] => Ok(own), // which says what is missing
         [only] => Ok(only.clone()),
         several => {

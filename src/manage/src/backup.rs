@@ -110,3 +110,23 @@ pub fn chosen(backups: &Backups, directory: &Path, wanted: Option<&str>) -> Resu
     }
     Ok(names)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_backup_has_the_witness_but_no_key_of_the_store_the_node_or_root() {
+        let (_directory, file) = crate::sample::host();
+        let Gathered { texts, files, of_root } = gather(&file, &Config::in_force(&file).unwrap()).unwrap();
+        assert!(
+            texts
+                .iter()
+                .map(|it| &it.0)
+                .eq([NODE, "secrets/cluster.key", WITNESSES, CLUSTER])
+        );
+        assert_eq!(texts[2].1, b"[witnesses]\nw = \"192.0.2.3:7100\"\n");
+        assert!(!String::from_utf8_lossy(&texts[3].1).contains("etcd"));
+        assert_eq!(files, [("guest/guest.elf".to_owned(), of_root[0].clone())]);
+    }
+}

@@ -5,7 +5,7 @@ pub mod guest;
 pub mod network;
 
 use std::collections::BTreeMap;
-use std::io::{self, Read};
+use std::io;
 use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -486,6 +486,30 @@ impl From<InstallError> for Failure {
             InstallError::Config(error) => error.into(),
             InstallError::Log(error) => error.into(),
             InstallError::Files(_) => Failure::new(Exit::Data, what, ""),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_store_gets_distinct_keys_and_a_member_on_each_host() {
+        let host = |name: &str, last| (name.to_owned(), SocketAddr::from(([192, 0, 2, last], 7100)));
+        let nodes = [host("a", 1), host("b", 2)];
+        let (url, secrets) = store_and_secrets(None, &nodes, Some(&host("w", 3))).unwrap();
+        assert!(crate::sample::CLUSTER.contains(&format!("'{url}'")), "{url}");
+        assert_eq!(BTreeMap::from_iter(secrets.into_iter().map(|it| (it.1, it.0))).len(), 3);
+        for (store, witness) in [
+            (None, host("a", 3)),
+            (None, host("w", 1)),
+            (Some("etcd://x"), host("w", 3)),
+        ] {
+            assert_eq!(
+                store_and_secrets(store, &nodes, Some(&witness)).unwrap_err().exit,
+                Exit::Usage
+            );
         }
     }
 }

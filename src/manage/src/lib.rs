@@ -22,6 +22,8 @@ pub mod rekey;
 pub mod removal;
 pub mod report;
 pub mod restore;
+#[cfg(test)]
+mod sample;
 pub mod services;
 pub mod verdict;
 pub mod wait;

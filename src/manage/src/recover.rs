@@ -484,3 +484,22 @@ pub async fn last_row(log: &impl Log) -> Result<Row, LogError> {
     let what = "it is missing".to_owned();
     log.tail(index, 1).await?.pop().ok_or(LogError::Damaged { index, what })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_recovery_needs_a_copy_and_excludes_a_second_one() {
+        let (_directory, file) = crate::sample::host();
+        let config = Config::in_force(&file).unwrap();
+        assert_eq!(
+            recover(&Recovery::default(), &config, |_| Ok(())).unwrap_err().exit,
+            Exit::Data
+        );
+        let first = lock(&config).unwrap();
+        assert!(first.is_some() && lock(&config).unwrap().is_none());
+        drop(first);
+        assert!(lock(&config).unwrap().is_some());
+    }
+}

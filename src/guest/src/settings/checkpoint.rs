@@ -33,14 +33,22 @@ pub struct Checkpoints {
     /// While the log since the newest one is longer, in megabytes, the database may run full: unknown sources are refused. 0: never.
     pub log_max_mb: Bounded<0, 100_000_000>,
     /// What those that come by need may write.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "is_usual_budget")]
     pub budget_gb_per_day: Option<Bounded<1, 1_000_000>>,
     /// Whether the built-in store has their blocks.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "has_blocks")]
     pub sql_blocks: Option<bool>,
     /// Whether a database has them.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "has_blocks")]
     pub database_blocks: Option<bool>,
+}
+
+fn is_usual_budget(gb: &Option<Bounded<1, 1_000_000>>) -> bool {
+    gb.is_none_or(|gb| gb.get() == BUDGET_GB)
+}
+
+fn has_blocks(key: &Option<bool>) -> bool {
+    *key != Some(false)
 }
 
 fn every_s<S: Serializer>(value: &Option<Seconds>, to: S) -> Result<S::Ok, S::Error> {

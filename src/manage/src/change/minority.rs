@@ -227,3 +227,24 @@ fn explain_key(config: &Config, node: &str, key: PublicKey) -> String {
          remove its old key everywhere.\n"
     )
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sample;
+
+    #[test]
+    fn a_file_with_new_addresses_keeps_its_pending_edits() {
+        let (_directory, file) = sample::host();
+        let path = file.with_file_name("cluster.toml");
+        Config::at_start(&file).unwrap().record_start().unwrap();
+        std::fs::write(&path, format!("{}timing.lease_ms = 500", sample::CLUSTER)).unwrap();
+        let moves =
+            [("b", "192.0.2.8:7100"), ("w", "192.0.2.9:7100")].map(|it| (it.0.to_owned(), it.1.parse().unwrap()));
+        save(&path, &readdressed(&file, &moves).unwrap()).unwrap();
+        let [now, next] = [Config::in_force, Config::at_start].map(|load| load(&file).unwrap().cluster);
+        assert_eq!([now.nodes[1].member().host(), now.witnesses()[0].host()], moves);
+        assert_eq!((now.timing.lease_ms.get(), next.timing.lease_ms.get()), (1000, 500));
+        assert!(readdressed(&file, &[("a".to_owned(), moves[1].1)]).is_err());
+    }
+}

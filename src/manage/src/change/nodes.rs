@@ -408,3 +408,52 @@ fn add_key(
         node.name
     ))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sample;
+
+    #[test]
+    fn an_invitation_has_no_pending_edit_and_a_witness_gets_only_the_stores_key() {
+        let (_directory, file) = sample::host();
+        let config = Config::at_start(&file).unwrap();
+        config.record_start().unwrap();
+        std::fs::write(
+            file.with_file_name("cluster.toml"),
+            format!("{}timing.lease_ms = 500", sample::CLUSTER),
+        )
+        .unwrap();
+        let invited = |name| {
+            invite(&file, name, None, &OperatorKey(None))
+                .map(|text| text.lines().last().unwrap().parse::<Invitation>().unwrap())
+        };
+        let secrets = |name| std::collections::BTreeMap::from_iter(invited(name).unwrap().secrets).into_keys();
+        assert_eq!(
+            invited("b").unwrap().cluster.parse::<SharedSettings>().unwrap(),
+            config.shared
+        );
+        assert!(secrets("b").eq(["cluster.key", ROOT_KEY, "store.key"]) && secrets("w").eq(["store.key"]));
+        assert_eq!(invited("a").unwrap_err().exit, Exit::Usage);
+    }
+
+    #[test]
+    fn only_a_known_host_needs_no_address() {
+        let (cluster, witnesses) = (
+            sample::shared().cluster().unwrap(),
+            [("w".to_owned(), "192.0.2.3:7101".parse().unwrap())],
+        );
+        for (text, replaces, peer) in [
+            ("d=192.0.2.4", false, Some("192.0.2.4:7100")),
+            ("w", false, Some("192.0.2.3:7101")),
+            ("b", true, Some("192.0.2.2:7100")),
+            ("b", false, None),
+            ("d=192.0.2.4", true, None),
+            ("../d=192.0.2.4", false, None),
+            ("d=203.0.113.10", false, None),
+        ] {
+            let found = name_and_address(text, replaces, &cluster, &witnesses).ok();
+            assert_eq!(found.map(|it| it.1.to_string()).as_deref(), peer, "{text}");
+        }
+    }
+}

@@ -206,3 +206,39 @@ fn unreadable() -> Failure {
         "use another backup",
     )
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sample;
+
+    #[test]
+    fn nodes_get_the_named_addresses_and_keys_beside_those_that_have_signed() {
+        let mut cluster: Table = sample::CLUSTER.parse().unwrap();
+        let moving = |name: &str| Restore {
+            nodes: vec![(name.to_owned(), "192.0.2.9:7100".parse().unwrap())],
+            force: true,
+            ..Restore::default()
+        };
+        assert_eq!(move_nodes(&mut cluster, &moving("x")).unwrap_err().exit, Exit::Usage);
+        move_nodes(&mut cluster, &moving("b")).unwrap();
+        let former = [1, 2].map(|seed| vec![NodeKey::new([seed; 32]).public()]);
+        let secrets = renew_keys(&mut cluster, &former).unwrap();
+        let nodes = Cluster::of_table(&cluster).unwrap().nodes;
+        assert!(
+            nodes
+                .iter()
+                .map(|it| it.peer.to_string())
+                .eq(["192.0.2.1:7100", "192.0.2.9:7100"])
+        );
+        assert_eq!(nodes[1].keys, [former[1][0], NodeKey::new(secrets[1].1).public()]);
+    }
+
+    #[test]
+    fn an_original_that_answers_is_not_restored() {
+        let original = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let cluster = sample::CLUSTER.replace("192.0.2.1:7100", &original.local_addr().unwrap().to_string());
+        let failure = move_nodes(&mut cluster.parse().unwrap(), &Restore::default()).unwrap_err();
+        assert!(failure.what().contains("node a answers"), "{failure}");
+    }
+}

@@ -76,10 +76,7 @@ pub(super) async fn serve(
         }
     }
     quorate_guest::copy::make_room(&config);
-    if let Err(error) = config.logged_settings().mend() {
-        warn!(%error, "the settings from the log have no spare in state_dir");
-    }
-    let _ = config.record_launch(); // `record_start` fails, too
+    settings::record_launch(&config);
     check_hooks(&config.hooks)?;
     let named = config.cluster.web.as_ref().filter(|web| web.certificate.is_some());
     named.map(crate::web::acceptor).transpose()?;

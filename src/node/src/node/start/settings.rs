@@ -5,7 +5,7 @@ use std::time::Instant;
 use quorate_guest::copy::Copier;
 use quorate_guest::copy::load::newest_description;
 use quorate_guest::files::images::networks;
-use quorate_guest::settings::SharedSettings;
+use quorate_guest::settings::{Config, SharedSettings};
 use quorate_guest::state::{DeviceConfig, DeviceConfigError, Guest, GuestError};
 use quorate_protocol::log::Entry;
 use quorate_protocol::replica::Start;
@@ -132,6 +132,13 @@ impl NodeSetup {
             watched::is_ready(); // systemd restarts a service that ends before that
         }
         is_removed
+    }
+}
+
+/// Prepares what the node keeps of its settings for a start with `config`.
+pub(super) fn record_launch(config: &Config) {
+    if let Err(error) = config.logged_settings().mend().and_then(|()| config.record_launch()) {
+        warn!(%error, "the settings in state_dir cannot be written");
     }
 }
 

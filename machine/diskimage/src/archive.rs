@@ -9,8 +9,6 @@ use crate::{Appliance, Description, Drive, ImageError, Slice, sparse_file};
 
 /// An appliance has a description, a manifest, and a few disks.
 const FILES_MAX: usize = 1024;
-/// A Vagrant box lists its disks in a few lines.
-const METADATA_BYTES_MAX: usize = 64 << 10;
 const IMAGE_SUFFIXES: [&str; 8] = ["raw", "img", "qcow2", "vmdk", "vdi", "vhd", "vhdx", "iso"];
 /// A file with such an ending only accompanies an image.
 const COMPANIONS: &str = "sha* md5* b2* blake* crc* sum checksum* digest* hash sig* asc gpg pgp minisig cert pem mf manifest \
@@ -191,29 +189,23 @@ impl Archive {
         {
             read.unused.push("its snapshots".to_owned());
         }
+        // It is a program in Ruby.
+        if self.files.iter().any(|(name, _)| name.ends_with("Vagrantfile")) {
+            read.unused
+                .push("whatever its Vagrantfile sets, such as memory and vCPUs".to_owned());
+        }
         Ok(read)
     }
 
-    /// The name of a Vagrant box's `metadata.json`, and the disks that it lists.
+    /// The name of a Vagrant box's `metadata.json`, and what it says.
     fn vagrant_box(&self) -> Option<(&str, Description)> {
         let (name, file) = self
             .files
             .iter()
             .find(|(name, _)| name.rsplit('/').next() == Some("metadata.json"))?;
-        let text = description::text(file)
-            .ok()
-            .filter(|it| it.len() <= METADATA_BYTES_MAX)?;
-        let metadata: serde_json::Value = serde_json::from_str(&text).ok()?;
-        let disks = metadata["disks"].as_array()?.iter();
-        let drives = disks
-            .map(|it| it["path"].as_str().map(Drive::of))
-            .collect::<Option<_>>()?;
         Some((
             name,
-            Description {
-                drives,
-                ..Description::default()
-            },
+            description::vagrant::parse(&description::text(file).ok()?, &self.images())?,
         ))
     }
 

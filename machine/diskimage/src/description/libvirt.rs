@@ -7,10 +7,10 @@ use super::{Part, mac, xml};
 use crate::ImageError;
 
 /// These say how the host runs the machine, or every board has them in some form, or a server does without them.
-const HARMLESS: &str = "type id name title description metadata currentmemory maxmemory on_* pm resource seclabel cputune numatune \
+const HARMLESS: &str = "type id name title description metadata currentmemory maxmemory on_crash pm resource seclabel cputune numatune \
     memtune blkiotune memorybacking iothreads iothreadids perf memory/dumpcore vcpu/placement,cpuset \
-    features/acpi,apic,pae,vmport,gic,smm cpu/mode,match,check,migratable,model,vendor,topology \
-    clock/timer os/type,nvram,bootmenu,bios os/firmware=bios loader/readonly,type,format \
+    on_reboot=restart on_poweroff=destroy features/acpi,apic,pae,vmport,gic,smm cpu/mode,match,check,migratable,vendor,topology \
+    cpu/model=qemu64,kvm64 clock/timer os/type,nvram,bootmenu,bios os/firmware=bios loader/readonly,type,format \
     firmware/feature devices/emulator,controller,graphics,video,memballoon,rng,sound,audio,redirdev,hub,panic \
     */alias,address serial,console,channel/type=pty,unix,spicevmc serial,console,channel/source,target,tty,log \
     input/bus input/type=mouse,keyboard,tablet watchdog/model=itco watchdog/action \
@@ -32,8 +32,7 @@ pub(super) fn parse(text: &str) -> Result<Description, ImageError> {
         uuid: domain.parsed("uuid", hexadecimal),
         has_local_time: domain
             .child("clock")
-            .and_then(|it| it.value("offset"))
-            .is_some_and(|it| it != "utc"),
+            .is_some_and(|it| it.value("basis").or(it.value("offset")).is_some_and(|it| it != "utc")),
         is_of_host: true,
         ..Description::default()
     };

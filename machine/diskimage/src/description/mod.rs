@@ -8,6 +8,7 @@ mod libvirt;
 mod ovf;
 mod part;
 mod proxmox;
+pub(crate) mod vagrant;
 mod vmx;
 mod xml;
 
@@ -273,8 +274,8 @@ fn hexadecimal<const N: usize>(text: &str) -> Option<[u8; N]> {
 /// So many of a `unit`, in bytes. Only libvirt and Incus mean thousands by kB.
 fn bytes(count: u64, unit: &str, has_thousands: bool) -> Option<u64> {
     let unit = unit.to_ascii_lowercase().replace(' ', "");
-    if let Some(bits) = unit.strip_prefix("byte*2^") {
-        return count.checked_mul(1_u64.checked_shl(bits.parse().ok()?)?);
+    if let Some((base, power)) = unit.strip_prefix("byte*").and_then(|it| it.split_once('^')) {
+        return count.checked_mul(base.parse::<u64>().ok()?.checked_pow(power.parse().ok()?)?);
     }
     let power = "bkmgt"
         .find(unit.chars().next().unwrap_or('b'))

@@ -39,6 +39,11 @@ fn what_no_reader_consumes_is_named_without_its_value() {
             "a drive for cloud-init",
         ),
         (LIBVIRT, "new='secret'", "new in <target>"),
+        (
+            "<domain type='kvm'><on_poweroff>destroy</on_poweroff>@</domain>",
+            "<on_reboot>destroy</on_reboot>",
+            "<on_reboot>",
+        ),
         (OVF, "<New>secret</New>", "<New> in <CPU>"),
         (OVF, "<Config key='new' value='secret'/>", "new"),
         (INCUS, "security.acls: secret", "security.acls in eth0"),
@@ -130,5 +135,28 @@ fn an_ordinary_export_has_no_notes() {
     let vmx = "memsize = 4\nscsi0.present = TRUE\nscsi0.virtualDev = pvscsi\nscsi0.pciSlotNumber = 1\nfloppy0.present = FALSE";
     for text in [libvirt, virtualbox, proxmox, vmx] {
         assert_eq!(read(text).unused, [""; 0]);
+    }
+}
+
+#[test]
+fn a_box_keeps_its_capacity_and_names_the_rest() {
+    let metadata = (
+        "metadata.json",
+        r#"{"provider": "libvirt", "virtual_size": 2, "new": 1}"#,
+    );
+    let read = archive(&[("box.img", ""), ("Vagrantfile", ""), metadata]).unwrap();
+    assert_eq!((read.drives[0].bytes, &*read.unused[0]), (Some(2 << 30), "new"));
+    assert!(read.unused[1].contains("Vagrantfile"));
+    assert_eq!(bytes(3, "byte * 10^9", false), Some(3_000_000_000));
+}
+
+#[test]
+fn keys_that_vmware_does_not_use_are_not_taken() {
+    let nic = "ethernet0.present = TRUE\nethernet0.address = 02:00:00:00:00:01\nethernet0.generatedAddress = 02:00:00:00:00:02";
+    for (kind, last) in [("static", 1), ("generated", 2)] {
+        let read = read(format!(
+            "{VMX}sata0.present = FALSE\n{nic}\nethernet0.addressType = {kind}"
+        ));
+        assert_eq!((read.drives.len(), read.nics[0].mac.unwrap()[5]), (0, last));
     }
 }

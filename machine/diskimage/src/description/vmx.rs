@@ -1,6 +1,6 @@
 //! VMware's `.vmx`: a key and a quoted value on each line. An OVF has some of the same keys.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     Controller, Description, Drive, NETWORK_BOOT, Nic, Part, SECURE_BOOT, TPM, TRANSIENT, UNCLEAR, UNPLUGGED,
@@ -95,19 +95,30 @@ pub(super) fn parse(text: &str) -> Result<Description, ImageError> {
     let version = root.parsed("virtualhw.version", |it| it.parse().ok());
     read_options(&mut read, &root, version, root.is("guestos", "win*"));
     let order = root.value("bios.hddorder").unwrap_or_default();
+    let absent = BTreeSet::from_iter(
+        root.parts
+            .iter()
+            .filter(|it| it.flag("present") == Some(false))
+            .map(Part::name),
+    );
     let (mut drives, mut nics) = (Vec::new(), Vec::new());
     for device in root.parts.iter().filter(|it| !it.parts.is_empty()) {
         let name = device.name();
         let (controller, unit) = name.split_once(':').unwrap_or((name, ""));
         let (kind, number) = numbered(controller).unwrap_or_default();
         if device.peek("present").is_none()
-            || device.flag("present") == Some(false)
+            || absent.contains(name)
+            || absent.contains(controller)
             || kind == "floppy" && !device.is("filetype", "file")
         {
             device.dismiss();
         } else if kind == "ethernet" {
             read.leave_out_if(device.flag("startconnected") == Some(false), UNPLUGGED);
-            let mac = device.parsed("address", mac).or(device.parsed("generatedaddress", mac));
+            let [own, generated] = ["address", "generatedaddress"].map(|key| device.parsed(key, mac));
+            let mac = generated
+                .filter(|_| device.is("addresstype", "generated vpx"))
+                .or(own)
+                .or(generated);
             nics.push((number, Nic::new(mac, device.value("virtualdev").or(Some("vlance")))));
         } else if let Some(bus) = BUSES.iter().position(|(name, _)| *name == kind) {
             let Ok(unit) = unit.parse::<u64>() else { continue };

@@ -68,8 +68,10 @@ fn survived(lab: &Lab, conversation: Conversation) {
     lab.assert_digests_equal();
 }
 
+/// Its first thread is a zombie before the others have ended, and only then can its parent get the exit code.
 fn has_ended(pid: u32) -> bool {
-    !fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| !stat.contains(") Z "))
+    let is_over = |status: String| status.contains("(zombie)") && status.contains("\nThreads:\t1\n");
+    fs::read_to_string(format!("/proc/{pid}/status")).map_or(true, is_over)
 }
 
 #[test]

@@ -189,7 +189,7 @@ fn a_pc_gets_a_disk_and_a_nic() {
 
 #[test]
 fn an_edit_of_a_file_outlasts_other_changes() {
-    let Some(lab) = Lab::start(&Setup::on(StoreKind::Sqlite)) else {
+    let Some(mut lab) = Lab::start(&Setup::on(StoreKind::Sqlite)) else {
         return;
     };
     lab.edit(1, "cluster.toml", |text| text.replace("\"all\"", "\"tcp/7\""));
@@ -201,6 +201,22 @@ fn an_edit_of_a_file_outlasts_other_changes() {
             .contains("+ network.forward = [\"tcp/7\"]")
     );
     assert!(lab.prints(1, &["config", "show"]).contains("tcp/7"));
+
+    // Only this node has the edit that it has started with.
+    lab.edit(1, "cluster.toml", |text| {
+        text.replace("\"tcp/7\"]", "\"tcp/7\"]\nbypass_firewall = false")
+    });
+    lab.cluster.kill(1);
+    lab.cluster.start_node(1).unwrap();
+    lab.cluster.wait_ready(harness::lab::TIMEOUT).unwrap();
+    assert!(
+        lab.prints(1, &["config", "apply"])
+            .contains("+ network.bypass_firewall = false")
+    );
+    assert!(
+        lab.prints(1, &["config", "apply"])
+            .contains("the settings stay as they are")
+    );
 }
 
 #[test]

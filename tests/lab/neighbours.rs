@@ -114,7 +114,10 @@ fn root_takes_no_address_and_no_file_from_what_the_node_has_written() {
         lab.on("a", "quorate check --json; true")
             .contains("no root has approved")
     );
-    for without_key in ["true", "rm root.key; sed -i '1i settings_from_log = false' node.toml"] {
+    for without_key in [
+        "true",
+        "rm root.key root.pub; sed -i '1i settings_from_log = false' node.toml",
+    ] {
         let rules = lab.on(
             "a",
             &format!(

@@ -4,13 +4,14 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use quorate_guest::backup::Backups;
-use quorate_guest::settings::{Config, SharedSettings, hash_in};
+use quorate_guest::settings::{Config, Files, SharedSettings, hash_in};
 use quorate_node::node::snapshot_times_file;
 use quorate_store::etcd::url::Member;
 use toml::{Table, Value};
 
 use crate::install::{self, at};
 use crate::node_files::as_node;
+use crate::report::note;
 use crate::{Exit, Failure};
 
 /// The names of a backup's items, and how they begin.
@@ -31,8 +32,16 @@ pub struct Gathered {
 
 /// What a backup has of the settings in `file`.
 pub fn gather(file: &Path, config: &Config) -> Result<Gathered, Failure> {
-    let (cluster_file, own) = install::cluster_table(file)?;
-    let (mut cluster, fetched) = (config.shared.on_host(&own), config.logged_settings().fetched());
+    let host = Files::read(file)?;
+    if let Some(error) = host
+        .check_believed(&config.shared)
+        .err()
+        .filter(|it| !it.is_permission())
+    {
+        note(format!("warning: {error}; a restore of this backup would use them"));
+    }
+    let (cluster_file, own) = (host.cluster_file(), &host.table);
+    let (mut cluster, fetched) = (config.shared.on_host(own), config.logged_settings().fetched());
     let mut texts = vec![(NODE.to_owned(), fs::read(file).map_err(at(file))?)];
     let times = as_node(config, || fs::read(snapshot_times_file(config)))?;
     texts.extend(times.map(|times| (SNAPSHOT_TIMES.to_owned(), times)));

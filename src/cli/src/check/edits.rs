@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use quorate_guest::settings::{Config, Edit, EditState, Files};
+use quorate_guest::settings::{Config, Edit, EditState, Files, ROOT_KEY};
 use quorate_store::{Finding, Verdict};
 
 use crate::admin::device_config;
@@ -35,12 +35,27 @@ pub(super) fn unapplied(edits: &[Edit]) -> impl Iterator<Item = Finding> {
 
 /// Whether root's services follow the settings that the node has kept.
 pub(super) fn unapproved(file: &Path, next: &Config) -> Option<Finding> {
-    let error = Files::read(file)
-        .ok()?
+    // `join` of an earlier release puts it there.
+    if file.with_file_name("secrets").join(ROOT_KEY).exists() {
+        let remedy = "move it beside node.toml, and restart the services";
+        return Some(Finding::new(
+            "settings",
+            "the node can read secrets/root.key",
+            Verdict::Wrong,
+            remedy,
+        ));
+    }
+    let files = Files::read(file).ok()?;
+    let checked = files
         .check_believed(&next.shared)
-        .err()
-        .filter(|it| !it.is_permission())?;
-    Some(Finding::new("settings", error.to_string(), Verdict::Wrong, error.fix()))
+        .map_err(|error| (error, Verdict::Wrong));
+    let checked = checked.and_then(|()| {
+        files
+            .check_root_key(&next.shared)
+            .map_err(|error| (error, Verdict::Look))
+    });
+    let (error, verdict) = checked.err().filter(|it| !it.0.is_permission())?;
+    Some(Finding::new("settings", error.to_string(), verdict, error.fix()))
 }
 
 /// `config` with the addresses that the guest has, as far as the node tells: clients use these, whatever the files say.

@@ -1,18 +1,23 @@
 //! What root believes of the settings that its unprivileged node has kept.
 //!
 //! Root routes the guest's addresses, and puts its TAPs into bridges. A change of these comes through the node, which could invent it. So
-//! the hosts' roots share a key that no node can read, and the command that proposes settings adds its MAC, the **approval**.
+//! the hosts' roots share a key that no node can read, and the command that proposes settings adds its signature, the **approval**.
+//! A node checks it, too, so that it agrees to nothing that its root would not follow.
 
 use std::path::Path;
 
-use toml::Value;
+use ed25519_dalek::{Signature, Signer, SigningKey, VerifyingKey};
+use hex::FromHex;
+use toml::{Table, Value};
 
-use super::key::read_secret;
+use super::key::{read_node_key, read_secret};
 use super::shared::APPROVAL;
-use super::{Config, ConfigError, Files, SharedSettings};
+use super::{Config, ConfigError, Files, SharedSettings, read_table};
 
 /// The key lies beside node.toml, and not among the secrets, which systemd hands to the node.
 pub const ROOT_KEY: &str = "root.key";
+/// Its public half, as `quorate key node` prints that. A host without this file believes its node.
+pub const ROOT_PUB: &str = "root.pub";
 
 /// The keys of `[network]` that root acts on.
 const CLAIMED: [&str; 5] = ["mode", "external", "prefix", "bridge", "bypass_firewall"];
@@ -26,25 +31,70 @@ fn claims(settings: &SharedSettings) -> String {
     serde_json::json!([nics, nodes]).to_string()
 }
 
-fn approval(key: &[u8; 32], settings: &SharedSettings) -> blake3::Hash {
-    blake3::keyed_hash(key, claims(settings).as_bytes())
-}
-
-fn is_approved(key: &[u8; 32], settings: &SharedSettings) -> bool {
-    let written = settings
-        .0
-        .get(APPROVAL)
-        .and_then(|it| blake3::Hash::from_hex(it.as_str()?).ok());
-    written == Some(approval(key, settings))
-}
-
 impl Files {
-    fn root_key(&self) -> Result<Option<[u8; 32]>, ConfigError> {
+    /// The key in [`ROOT_PUB`], and all of that file.
+    fn public(&self) -> Result<Option<(VerifyingKey, Table)>, ConfigError> {
+        let Some(file) = Some(self.beside(ROOT_PUB)).filter(|it| it.exists()) else {
+            return Ok(None);
+        };
+        let public = read_table(&file)?;
+        let key = public
+            .get("key")
+            .and_then(|it| VerifyingKey::from_bytes(&FromHex::from_hex(it.as_str()?).ok()?).ok());
+        let key = key.ok_or_else(|| ConfigError::Key {
+            file,
+            what: "it has no public key".to_owned(),
+            fix: "run `quorate key node root.key >root.pub` in its directory",
+        })?;
+        Ok(Some((key, public)))
+    }
+
+    /// Whether this host needs no approval, or `settings` have one that is valid here.
+    fn is_approved(&self, settings: &SharedSettings) -> Result<bool, ConfigError> {
+        let Some((key, public)) = self.public()? else {
+            return Ok(true);
+        };
+        let mut written = [&settings.0, &public]
+            .into_iter()
+            .filter_map(|it| it.get(APPROVAL)?.as_str()?.parse::<Signature>().ok());
+        Ok(written.any(|it| key.verify_strict(claims(settings).as_bytes(), &it).is_ok()))
+    }
+
+    /// `settings` with the approval of this host's root.
+    fn sign(&self, settings: &SharedSettings) -> Result<SharedSettings, ConfigError> {
         let (file, fix) = (
             self.beside(ROOT_KEY),
-            "run the command as root, or copy that file from another node's host",
+            "copy root.key and root.pub from another node's host, and run the command as root",
         );
-        file.exists().then(|| read_secret(&file, "root's key", fix)).transpose()
+        let key = SigningKey::from_bytes(&read_secret(&file, "root's key", fix)?);
+        if self.public()?.is_some_and(|(public, _)| public != key.verifying_key()) {
+            let what = "it does not belong to root.pub".to_owned();
+            return Err(ConfigError::Key { file, what, fix });
+        }
+        let (mut signed, signature) = (settings.clone(), key.sign(claims(settings).as_bytes()));
+        signed.0.insert(APPROVAL.to_owned(), format!("{signature:x}").into());
+        Ok(signed)
+    }
+
+    /// The text of [`ROOT_PUB`] for a new host. It approves the first settings, which a node still has when the file is edited.
+    pub fn root_pub(&self) -> Result<String, ConfigError> {
+        let key = read_node_key(&self.beside(ROOT_KEY))?.public();
+        Ok(format!(
+            "key = \"{key}\"\n{APPROVAL} = {}\n",
+            self.sign(&self.own)?.0[APPROVAL]
+        ))
+    }
+
+    /// Checks that this host has both halves of root's key, if it has one, or its `settings` an approval.
+    pub fn check_root_key(&self, settings: &SharedSettings) -> Result<(), ConfigError> {
+        match [ROOT_KEY, ROOT_PUB].map(|name| self.beside(name).exists()) {
+            [false, false] if !settings.0.contains_key(APPROVAL) => Ok(()),
+            [_, true] => self.sign(settings).map(drop),
+            [_, false] => Err(ConfigError::Misfit {
+                what: "this host lacks root.pub, so root believes whatever the node keeps".to_owned(),
+                fix: "copy root.key and root.pub from another node's host, beside node.toml",
+            }),
+        }
     }
 
     /// The next settings if root believes them, and otherwise those of its own file.
@@ -54,22 +104,20 @@ impl Files {
         }
         let sources = self.sources()?;
         let next = sources.resolve().next;
-        let is_approved = |key: [u8; 32]| sources.log.is_some_and(|log| is_approved(&key, &log.settings.0));
-        let is_believed = claims(&next) == claims(&self.own) || self.root_key()?.is_none_or(is_approved);
+        let logged = sources.log.map(|it| it.settings.0).unwrap_or_default();
+        let is_believed = next.has_claims_of(&self.own) || self.is_approved(&logged)?;
         Ok(if is_believed { next } else { self.own.clone() })
     }
 
     /// Refuses `settings` of the node that root does not believe. They must get neither an approval, nor into a file of root's.
     pub fn check_believed(&self, settings: &SharedSettings) -> Result<(), ConfigError> {
-        if claims(settings) == claims(&self.believed()?)
-            || self.root_key()?.is_none_or(|key| is_approved(&key, settings))
-        {
+        if settings.has_claims_of(&self.believed()?) || self.is_approved(settings)? {
             return Ok(());
         }
         Err(ConfigError::Misfit {
             what: "the node's settings have addresses or bridges that are not in this host's cluster.toml, and that no root has approved".to_owned(),
-            fix: "if [network] in `quorate config show` is right, write it into cluster.toml, and see that root.key is the same on all hosts; \
-                  otherwise see docs/reference/security.md",
+            fix: "apply or undo a pending edit of them; or, if `quorate config show` is right, write its [network] and each node's \
+                  `external` into cluster.toml, and see that root.pub is the same on all hosts; otherwise see docs/reference/security.md",
         })
     }
 
@@ -79,46 +127,40 @@ impl Files {
         SharedSettings(settings.on_host(&self.own.0)).check_paths(&[&self.own])
     }
 
-    /// Whether root would not follow these `proposed` settings, as far as a node can tell.
-    #[must_use]
-    pub fn lacks_approval(&self, proposed: &SharedSettings) -> bool {
-        let logged = self
-            .sources()
-            .ok()
-            .and_then(|it| it.log)
-            .map(|it| it.settings.0)
-            .unwrap_or_default();
-        let [old, new] = [&logged, proposed].map(|it| it.0.get(APPROVAL));
-        let is_stale = new.is_none() || new == old && claims(proposed) != claims(&logged);
-        self.beside(ROOT_KEY).exists() && claims(proposed) != claims(&self.own) && is_stale
+    /// Whether root follows the node from the settings `before` to the `proposed` ones, or loses nothing by them.
+    pub fn root_follows(&self, before: &SharedSettings, proposed: &SharedSettings) -> Result<bool, ConfigError> {
+        Ok(proposed.has_claims_of(&self.own)
+            || self.is_approved(proposed)?
+            || proposed.has_claims_of(before) && !self.is_approved(before)?)
     }
 }
 
 impl SharedSettings {
+    /// Whether root does the same for `other`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_claims_of(&self, other: &SharedSettings) -> bool {
+        claims(self) == claims(other)
+    }
+
     /// These settings, which somebody has made from the `present` ones of a node, with an approval. `files`: those of the command's host.
     #[doc(hidden)]
     pub fn approved(mut self, present: &SharedSettings, files: Option<&Files>) -> Result<SharedSettings, ConfigError> {
-        let (is_same, old) = (claims(&self) == claims(present), present.0.get(APPROVAL));
-        let key = match files.map(Files::root_key).transpose() {
-            Err(error) if error.is_permission() && is_same => None,
-            key => key?.flatten(),
-        };
-        let new = match files.zip(key) {
-            Some((files, key)) => {
-                files.check_believed(&self).or_else(|_| files.check_believed(present))?;
-                Some(approval(&key, &self).to_string().into())
-            }
-            None if is_same || old.is_none() => old.cloned(),
-            None => {
-                let what =
-                    "a change of the guest's addresses or bridges needs root.key, which this host lacks".to_owned();
-                let fix = "use a host that `quorate init` or `join` has set up, or copy that file from there, beside node.toml";
-                return Err(ConfigError::Misfit { what, fix });
-            }
-        };
+        let (is_same, old) = (self.has_claims_of(present), present.0.get(APPROVAL));
         self.0.remove(APPROVAL);
-        self.0.extend(new.map(|it| (APPROVAL.to_owned(), it)));
-        Ok(self)
+        self.0.extend(old.map(|it| (APPROVAL.to_owned(), it.clone())));
+        let signed = match files {
+            Some(files) if old.is_some() || files.beside(ROOT_PUB).exists() => files
+                .check_believed(&self)
+                .or_else(|_| files.check_believed(present))
+                .and_then(|()| files.sign(&self)),
+            None if old.is_some() => Err(ConfigError::Misfit {
+                what: "a change of the guest's addresses or bridges needs root.key".to_owned(),
+                fix: "run this command as root on a node's host, without --socket",
+            }),
+            _ => return Ok(self),
+        };
+        signed.or_else(|error| is_same.then_some(self).ok_or(error))
     }
 }
 

@@ -343,7 +343,7 @@ pub(super) struct ClusterFile {
     #[serde(default)]
     checkpoint: Checkpoints,
     revision: Option<Revised>,
-    /// It is no setting, but a checksum over some: see `approval`.
+    /// It is no setting, but a signature of some: see `approval`.
     #[serde(rename = "approval")]
     _approval: Option<String>,
 }

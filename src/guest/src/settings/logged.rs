@@ -77,6 +77,14 @@ impl LoggedSettings {
         Some(self.read().ok()??.first?.0)
     }
 
+    /// What the other hosts run with, as far as this one knows: the log's settings, or else those of its first run.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn agreed(&self) -> Option<SharedSettings> {
+        let Sources { log, run, .. } = self.sources(&SharedSettings::default()).ok()?;
+        Some(log.map(|it| it.settings).or(run.first)?.0)
+    }
+
     /// Whether the log is known to have the `[guest]` and the `[network]` of `settings`.
     #[doc(hidden)]
     #[must_use]

@@ -44,7 +44,7 @@ mod witness;
 #[cfg(test)]
 mod test;
 
-pub use approval::ROOT_KEY;
+pub use approval::{ROOT_KEY, ROOT_PUB};
 pub use checkpoint::Checkpoints;
 pub use cloud_init::CloudInit;
 pub use cluster::{Cluster, ClusterNode, Detect, Timing};

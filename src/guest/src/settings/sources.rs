@@ -7,10 +7,12 @@
 //! | a [**start**](Sources::start) of the node | the log's settings, with each key that was edited since the host learned of them |
 //! | a [**cutover**](Sources::cut_over) | the log's new settings; an edit stays pending, unless they change its key, too |
 
+use std::path::PathBuf;
+
 use serde::{Deserialize, Serialize};
 
 use super::merge::{merge, without_waiting_edits};
-use super::shared::{Difference, SharedSettings, WITNESSES};
+use super::shared::{Difference, SharedSettings, WITNESSES, hash_in};
 
 #[cfg(test)]
 mod test;
@@ -41,7 +43,7 @@ pub(crate) struct Run {
     /// What it runs with, or has run with last.
     pub settings: Option<Text>,
     /// What it has first run with. Until the log has settings, that has the disks and NICs of the log.
-    first: Option<Text>,
+    pub first: Option<Text>,
     /// The edits that a cutover has overruled: each key with its value in the file.
     overruled: Vec<(String, Option<String>)>,
 }
@@ -145,7 +147,14 @@ impl Sources {
             .into_iter()
             .filter(|it| it.state == EditState::Overruled);
         let mut edited = Vec::from_iter(earlier.map(|it| it.key));
-        edited.extend(base.differences(&self.file).into_iter().map(|it| it.key));
+        // What a command has copied from the log into the file is no edit.
+        let unlogged = self
+            .log
+            .as_ref()
+            .map_or(&base, |log| &log.settings.0)
+            .differences(&self.file);
+        let keys = base.differences(&self.file).into_iter().map(|it| it.key);
+        edited.extend(keys.filter(|key| unlogged.iter().any(|it| it.key == *key)));
         let base = SharedSettings(without_waiting_edits([&base.0, &self.file.0, &before.0, &logged.0]));
         self.log = Some(Logged {
             settings: Text(logged.clone()),
@@ -155,7 +164,7 @@ impl Sources {
         self.run.settings = Some(Text(logged.clone()));
         let unused = self.resolve().next.differences(&self.file).into_iter();
         self.run.overruled = unused
-            .filter(|it| edited.contains(&it.key))
+            .filter(|it| edited.contains(&it.key) && !is_sent(it))
             .map(|it| (it.key, it.after))
             .collect();
     }
@@ -176,4 +185,11 @@ fn repaired(mut running: SharedSettings, next: &SharedSettings) -> SharedSetting
         };
     }
     running
+}
+
+/// Whether the log has by its hash what the file names by its path.
+fn is_sent(Difference { before, after, .. }: &Difference) -> bool {
+    let [logged, own] =
+        [before, after].map(|it| PathBuf::from(it.as_deref().unwrap_or_default().trim_matches(['[', ']', '"', '\''])));
+    hash_in(&logged).is_some() && logged.file_name() == own.file_name()
 }

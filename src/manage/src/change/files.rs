@@ -2,9 +2,10 @@
 
 use std::path::Path;
 
-use quorate_guest::settings::{LOCAL_KEYS, SharedSettings};
+use quorate_guest::settings::{EditState, LOCAL_KEYS, Settings, SharedSettings};
 
 use super::{Change, Changed, Scope};
+use crate::report::note;
 use crate::{Exit, Failure, install};
 
 /// Puts into force what this host's files say.
@@ -17,6 +18,17 @@ pub fn apply_own(change: &mut Change<'_>, scope: Scope) -> Result<Changed, Failu
             "name a file",
         ));
     };
+    for edit in Settings::load(&host.file)?
+        .pending
+        .edits
+        .iter()
+        .filter(|it| it.state != EditState::Pending)
+    {
+        note(format!(
+            "warning: this does not apply the edit of {}; `quorate check` says why",
+            edit.key
+        ));
+    }
     let (wanted, file) = (host.config.shared.clone(), install::cluster_table(&host.file)?.0);
     change.make(wanted, file.parent().unwrap_or(Path::new("")))
 }

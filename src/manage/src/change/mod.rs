@@ -14,7 +14,7 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use quorate_guest::settings::{Cluster, Config, Difference, Files, Revised, SharedSettings};
+use quorate_guest::settings::{Cluster, Config, Difference, Files, ROOT_PUB, Revised, SharedSettings};
 use quorate_node::admin::{
     self, AdminError, Client, NodeState, Process, ProposalStatus, SettingsStatus, Status, TriedStatus,
 };
@@ -191,11 +191,17 @@ impl<'a> Change<'a> {
             ..Changed::default()
         };
         changed.changes.extend(planned.unapplied.take());
+        if self.scope != Scope::ShortForm || !changed.changes.is_empty() {
+            changed.changes.extend(self.spread(&planned, &changed.changes));
+        }
         if self.scope == Scope::Everything && Client::connect(&self.socket)?.knows_ports()? {
             changed.changes.extend(planned.open_ports()?);
         }
-        let files = self.host.as_ref().map(|host| Files::read(&host.file)).transpose()?;
-        planned.settings = planned.settings.approved(&self.present, files.as_ref())?;
+        planned.settings = self.approved(planned.settings, &status.version)?;
+        if planned.settings.0.contains_key("approval") && !planned.settings.has_claims_of(&self.present) {
+            self.likely_cause
+                .get_or_insert("all hosts need the same root.key and root.pub".to_owned());
+        }
         let proposal = self.proposal(&planned.settings, &planned.cluster, planned.device_config.clone())?;
         self.say(&(show(&changed.changes) + &planned.notes))?;
         if let Some(host) = &self.host {
@@ -226,6 +232,43 @@ impl<'a> Change<'a> {
         }
         self.put_into_force(proposal, &planned, &mut changed)?;
         Ok(changed)
+    }
+
+    /// The edits that this host's node has started with, and that the other hosts get beside these `changes`.
+    /// The guest's files and the hosts may differ for other reasons.
+    fn spread(&self, planned: &Planned, changes: &[Difference]) -> Vec<Difference> {
+        let agreed = self
+            .host
+            .as_ref()
+            .and_then(|host| host.config.logged_settings().agreed());
+        let agreed = agreed.filter(|it| it.revised().unwrap_or_default().entry == self.entry);
+        let mut edits = agreed.map_or(Vec::new(), |it| it.differences(&planned.settings));
+        edits.retain(|edit| {
+            !["guest.", "node[", "witnesses"]
+                .iter()
+                .any(|it| edit.key.starts_with(it))
+                && changes.iter().all(|it| it.key != edit.key)
+        });
+        edits
+    }
+
+    /// The `wanted` settings with root's approval, which nodes of a `version` before 0.4.0 cannot read.
+    fn approved(&self, wanted: SharedSettings, version: &str) -> Result<SharedSettings, Failure> {
+        if !quorate_host::build::is_before_0_3(version) && !version.starts_with("0.3.") {
+            let files = self.host.as_ref().map(|host| Files::read(&host.file)).transpose()?;
+            return Ok(wanted.approved(&self.present, files.as_ref())?);
+        }
+        if self.host.iter().any(|host| host.file.with_file_name(ROOT_PUB).exists())
+            && !wanted.has_claims_of(&self.present)
+        {
+            let what = format!("version {version} cannot carry root's approval of other addresses or bridges");
+            return Err(Failure::unchanged(
+                Exit::Config,
+                what,
+                "run `quorate upgrade` first, or remove root.pub on all hosts",
+            ));
+        }
+        Ok(wanted)
     }
 
     fn proposal(

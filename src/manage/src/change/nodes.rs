@@ -311,7 +311,7 @@ fn invitation(file: &Path, node: &str) -> Result<Invitation, Failure> {
         let path = entry.map_err(failed(&secrets))?.path();
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         // That one is this host's own.
-        if name != install::NODE_KEY {
+        if name != install::NODE_KEY && name != ROOT_KEY {
             invitation
                 .secrets
                 .push((name, std::fs::read(&path).map_err(failed(&path))?));
@@ -376,6 +376,11 @@ fn add_key(
     key: PublicKey,
 ) -> Result<String, Failure> {
     let status = admin::client::status(&config.admin.socket).ok();
+    if status.is_none() {
+        note(
+            "warning: this host's node does not answer, so only its file gets the key; if most nodes run, use one of their hosts",
+        );
+    }
     let has_settings = || {
         admin::Client::connect(&config.admin.socket)
             .and_then(admin::Client::settings)

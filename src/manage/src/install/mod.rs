@@ -3,7 +3,7 @@
 //! ```text
 //!   /etc/quorate/NAME/        cluster.toml, node.toml   root and the service's group may read them
 //!                     secrets/ cluster.key, node.key, certificates  only root; systemd hands them to the service
-//!                     root.key   only root, also in the services
+//!                     root.key, root.pub   only root may read the former, also in the services
 //!   /var/lib/quorate/NAME/    the node's own
 //!   /var/lib/quorate/NAME.guest/  the files the guest is made from: only root may write them
 //! ```
@@ -30,7 +30,7 @@ use std::path::{Path, PathBuf};
 use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 use nix::unistd::User;
 use quorate_guest::files::{disks, progress, unpacked};
-use quorate_guest::settings::{Config, ConfigError, Disk, Files, LoggedSettings, ROOT_KEY, Witness};
+use quorate_guest::settings::{Config, ConfigError, Disk, Files, LoggedSettings, ROOT_KEY, ROOT_PUB, Witness};
 use quorate_node::node::log_id;
 use toml::Table;
 
@@ -163,6 +163,15 @@ impl Staged {
         for (name, bytes) in &invitation.secrets {
             let directory = if name == ROOT_KEY { root } else { &secrets };
             write(&directory.join(name), bytes, 0o600)?;
+        }
+        if root.join(ROOT_KEY).exists() {
+            let path = root.join(ROOT_PUB);
+            write(
+                &path,
+                Files::read(&root.join("node.toml"))?.root_pub()?.as_bytes(),
+                0o640,
+            )?;
+            chown(&path, None, group).map_err(at(&path))?;
         }
         Ok(Staged {
             folder,

@@ -112,10 +112,8 @@ impl Present {
         if !config.settings_from_log && !is_own(&self.file, &config)? {
             return Ok(None);
         }
-        if Files::read(&self.file)?.lacks_approval(&shared) {
-            return Err(
-                misfit("other addresses or bridges must be proposed by root, on a host that has root.key").into(),
-            );
+        if !Files::read(&self.file)?.root_follows(&before.shared, &shared)? {
+            return Err(misfit("the addresses and bridges have no approval that fits this host's root.pub").into());
         }
         check_successor(&before.cluster, &config.cluster, proposal)?;
         if (&config.state_dir, config.me) != (&before.state_dir, before.me) {

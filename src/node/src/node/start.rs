@@ -76,7 +76,7 @@ pub(super) async fn serve(
         }
     }
     quorate_guest::copy::make_room(&config);
-    settings::record_launch(&config);
+    settings::record_launch(&config, predecessor.is_some());
     check_hooks(&config.hooks)?;
     let named = config.cluster.web.as_ref().filter(|web| web.certificate.is_some());
     named.map(crate::web::acceptor).transpose()?;

@@ -170,3 +170,22 @@ fn a_cutover_by_an_earlier_release_outdates_what_the_node_has_noted() {
         (written([1; 4], 7), vec![])
     );
 }
+
+#[test]
+fn neither_a_file_that_was_sent_nor_a_copy_of_the_logs_settings_is_overruled() {
+    let (mut sources, first) = (started(), written([0; 4], 0));
+    let with_kernel = |mut settings: SharedSettings, path: &str| {
+        settings.0["guest"]
+            .as_table_mut()
+            .unwrap()
+            .insert("kernel".into(), path.into());
+        settings
+    };
+    sources.file = with_kernel(first.clone(), "/boot/k");
+    let logged = with_kernel(written([1; 4], 1), &format!("blake3:{:064}/k", 0));
+    sources.cut_over(&first, &first, &logged);
+    assert_eq!(sources.resolve().edits, []);
+    sources.file = logged.clone();
+    sources.cut_over(&logged, &logged, &written([2; 4], 2));
+    assert_eq!(sources.resolve().edits, []);
+}

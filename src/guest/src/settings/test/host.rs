@@ -24,6 +24,7 @@ impl Host {
         for (name, text) in [("node.toml", NODE), ("cluster.toml", CLUSTER), ("guest.elf", "")] {
             host.write(name, text);
         }
+        host.write(ROOT_PUB, &host.files().root_pub().unwrap());
         Config::at_start(&host.file).unwrap().record_start().unwrap();
         host
     }
@@ -89,9 +90,9 @@ fn root_follows_only_what_a_root_has_approved() {
     ] {
         let host = Host::new();
         let (own, wanted) = (host.of_root(), host.changed("203.0.113.10", "203.0.113.20"));
-        assert!(host.files().lacks_approval(&wanted));
+        assert!(!host.files().root_follows(&own, &wanted).unwrap());
         let approved = wanted.approved(&own, Some(&host.files())).unwrap();
-        assert!(!host.files().lacks_approval(&approved));
+        assert!(host.files().root_follows(&own, &approved).unwrap());
         host.keep(&approved);
         assert_eq!(host.of_root(), approved);
 
@@ -101,21 +102,46 @@ fn root_follows_only_what_a_root_has_approved() {
         assert_eq!(host.of_root(), harmless);
 
         let forged = host.changed(old, new);
-        assert!(host.files().lacks_approval(&forged) && forged.clone().approved(&harmless, None).is_err());
+        assert!(
+            !host.files().root_follows(&harmless, &forged).unwrap()
+                && forged.clone().approved(&harmless, None).is_err()
+        );
         host.keep(&forged);
         assert_eq!(host.of_root(), own);
         assert!(host.files().check_copy(&forged).is_err());
-        assert!(
-            host.changed("tcp/8", "tcp/9")
-                .approved(&forged, Some(&host.files()))
-                .is_err()
-        );
+        let after = |old, new| host.changed(old, new).approved(&forged, Some(&host.files()));
+        assert!(host.files().check_believed(&after("tcp/8", "tcp/9").unwrap()).is_err());
+        assert!(after("[network]", "[network]\nbypass_firewall = true").is_err());
         assert!(own.approved(&forged, Some(&host.files())).is_ok());
 
         // A host of an earlier release has no key.
-        fs::remove_file(host.file.with_file_name(ROOT_KEY)).unwrap();
+        fs::remove_file(host.file.with_file_name(ROOT_PUB)).unwrap();
         assert_eq!(host.of_root(), forged);
     }
+}
+
+#[test]
+fn a_pending_edit_of_an_address_holds_up_no_other_change() {
+    let host = Host::new();
+    host.write("cluster.toml", &CLUSTER.replace("203.0.113.10", "203.0.113.20"));
+    let present = host.in_force().shared;
+    host.files().check_believed(&present).unwrap();
+    let other = host
+        .changed("tcp/7", "tcp/8")
+        .approved(&present, Some(&host.files()))
+        .unwrap();
+    assert!(host.files().root_follows(&present, &other).unwrap());
+}
+
+#[test]
+fn no_node_agrees_to_an_approval_with_another_key() {
+    let (host, other) = (Host::new(), Host::new());
+    let (present, wanted) = (host.of_root(), host.changed("203.0.113.10", "203.0.113.20"));
+    let approved = || wanted.clone().approved(&present, Some(&other.files()));
+    assert!(!host.files().root_follows(&present, &approved().unwrap()).unwrap());
+    fs::copy(host.file.with_file_name(ROOT_PUB), other.file.with_file_name(ROOT_PUB)).unwrap();
+    assert!(approved().is_err() && other.files().check_root_key(&present).is_err());
+    host.files().check_root_key(&present).unwrap();
 }
 
 #[test]

@@ -135,9 +135,10 @@ impl NodeSetup {
     }
 }
 
-/// Prepares what the node keeps of its settings for a start with `config`.
-pub(super) fn record_launch(config: &Config) {
-    if let Err(error) = config.logged_settings().mend().and_then(|()| config.record_launch()) {
+/// Prepares what the node keeps of its settings for a start with `config`. A successor starts beside a node that still runs.
+pub(super) fn record_launch(config: &Config, is_successor: bool) {
+    let launched = if is_successor { Ok(()) } else { config.record_launch() };
+    if let Err(error) = config.logged_settings().mend().and(launched) {
         warn!(%error, "the settings in state_dir cannot be written");
     }
 }

@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use super::keeper::Keeper;
 use super::ways::Wanted;
 
-/// Is the node's responder, while a [`Keeper`] looks after the host on a thread of its own. It follows the settings as they are edited.
+/// Is the node's responder, while a `Keeper` looks after the host on a thread of its own. It follows the settings as they are edited.
 pub fn lan(settings: impl Fn() -> Result<Config, Failure>) -> Result<(), Failure> {
     let mut config = settings()?;
     let (mut responder, mut named) = (Responder::new(&config), BTreeMap::<IpAddr, usize>::new());

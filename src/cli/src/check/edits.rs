@@ -2,7 +2,8 @@
 
 use std::path::Path;
 
-use quorate_guest::settings::{Config, Edit, EditState, Files, ROOT_KEY};
+use quorate_guest::settings::{Config, Edit, EditState, Files, ROOT_KEY, ROOT_PUB};
+use quorate_manage::node_files::as_node;
 use quorate_store::{Finding, Verdict};
 
 use crate::admin::device_config;
@@ -45,15 +46,21 @@ pub(super) fn unapproved(file: &Path, next: &Config) -> Option<Finding> {
             remedy,
         ));
     }
+    let public = file.with_file_name(ROOT_PUB);
+    if public.exists() && as_node(next, || std::fs::File::open(&public).is_err()) == Ok(true) {
+        let remedy = format!("run `chmod 644 {}`", public.display());
+        return Some(Finding::new(
+            "settings",
+            "the node cannot read root.pub",
+            Verdict::Look,
+            &remedy,
+        ));
+    }
     let files = Files::read(file).ok()?;
     let checked = files
         .check_believed(&next.shared)
         .map_err(|error| (error, Verdict::Wrong));
-    let checked = checked.and_then(|()| {
-        files
-            .check_root_key(&next.shared)
-            .map_err(|error| (error, Verdict::Look))
-    });
+    let checked = checked.and_then(|()| files.check_root_key().map_err(|error| (error, Verdict::Look)));
     let (error, verdict) = checked.err().filter(|it| !it.0.is_permission())?;
     Some(Finding::new("settings", error.to_string(), verdict, error.fix()))
 }

@@ -19,15 +19,26 @@ pub const ROOT_KEY: &str = "root.key";
 /// Its public half, as `quorate key node` prints that. A host without this file believes its node.
 pub const ROOT_PUB: &str = "root.pub";
 
+const GET_KEY: &str =
+    "copy root.key and root.pub from another node's host, or make new ones as docs/reference/security.md says";
+
 /// The keys of `[network]` that root acts on.
 const CLAIMED: [&str; 5] = ["mode", "external", "prefix", "bridge", "bypass_firewall"];
 
 /// What `settings` ask of root: some keys of each NIC, and the nodes' own addresses. Stored approvals cover this very text.
 fn claims(settings: &SharedSettings) -> String {
     let tables = |key: &str| super::merge::devices(settings.0.get(key)).iter();
-    let of_nic = |table: &Value| Vec::from_iter(CLAIMED.map(|key| table.get(key).cloned()));
+    // serde also reads a table from a list of its values.
+    let of = |table: &Value, key: &str| {
+        if table.is_table() {
+            table.get(key).cloned()
+        } else {
+            Some(table.clone())
+        }
+    };
+    let of_nic = |table: &Value| Vec::from_iter(CLAIMED.map(|key| of(table, key)));
     let nics = Vec::from_iter(tables("network").map(of_nic));
-    let nodes = Vec::from_iter(tables("node").filter_map(|node| node.get("external")));
+    let nodes = Vec::from_iter(tables("node").filter_map(|node| of(node, "external")));
     serde_json::json!([nics, nodes]).to_string()
 }
 
@@ -62,10 +73,7 @@ impl Files {
 
     /// `settings` with the approval of this host's root.
     fn sign(&self, settings: &SharedSettings) -> Result<SharedSettings, ConfigError> {
-        let (file, fix) = (
-            self.beside(ROOT_KEY),
-            "copy root.key and root.pub from another node's host, and run the command as root",
-        );
+        let (file, fix) = (self.beside(ROOT_KEY), GET_KEY);
         let key = SigningKey::from_bytes(&read_secret(&file, "root's key", fix)?);
         if self.public()?.is_some_and(|(public, _)| public != key.verifying_key()) {
             let what = "it does not belong to root.pub".to_owned();
@@ -85,16 +93,25 @@ impl Files {
         ))
     }
 
-    /// Checks that this host has both halves of root's key, if it has one, or its `settings` an approval.
-    pub fn check_root_key(&self, settings: &SharedSettings) -> Result<(), ConfigError> {
-        match [ROOT_KEY, ROOT_PUB].map(|name| self.beside(name).exists()) {
-            [false, false] if !settings.0.contains_key(APPROVAL) => Ok(()),
-            [_, true] => self.sign(settings).map(drop),
-            [_, false] => Err(ConfigError::Misfit {
-                what: "this host lacks root.pub, so root believes whatever the node keeps".to_owned(),
-                fix: "copy root.key and root.pub from another node's host, beside node.toml",
-            }),
-        }
+    /// Checks that this host has both halves of the key that has approved the log's settings, or needs none.
+    pub fn check_root_key(&self) -> Result<(), ConfigError> {
+        let signed = self
+            .sources()?
+            .log
+            .map(|it| it.settings.0)
+            .filter(|it| it.0.contains_key(APPROVAL));
+        let what = match ([ROOT_KEY, ROOT_PUB].map(|name| self.beside(name).exists()), signed) {
+            ([false, false], None) => return Ok(()),
+            ([_, false], _) => "this host lacks root.pub, so root believes whatever the node keeps",
+            (_, Some(signed)) if !self.is_approved(&signed)? => {
+                "another key than this host's has approved the settings"
+            }
+            _ => return self.sign(&self.own).map(drop),
+        };
+        Err(ConfigError::Misfit {
+            what: what.to_owned(),
+            fix: GET_KEY,
+        })
     }
 
     /// The next settings if root believes them, and otherwise those of its own file.

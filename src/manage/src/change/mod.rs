@@ -249,6 +249,9 @@ impl<'a> Change<'a> {
                 .any(|it| edit.key.starts_with(it))
                 && changes.iter().all(|it| it.key != edit.key)
         });
+        for Difference { key, .. } in edits.iter().filter(|_| self.arguments.quiet) {
+            note(format!("note: this also gives all hosts this host's edit of {key}"));
+        }
         edits
     }
 

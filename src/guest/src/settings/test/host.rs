@@ -140,8 +140,10 @@ fn no_node_agrees_to_an_approval_with_another_key() {
     let approved = || wanted.clone().approved(&present, Some(&other.files()));
     assert!(!host.files().root_follows(&present, &approved().unwrap()).unwrap());
     fs::copy(host.file.with_file_name(ROOT_PUB), other.file.with_file_name(ROOT_PUB)).unwrap();
-    assert!(approved().is_err() && other.files().check_root_key(&present).is_err());
-    host.files().check_root_key(&present).unwrap();
+    assert!(approved().is_err() && other.files().check_root_key().is_err());
+    host.files().check_root_key().unwrap();
+    host.keep(&wanted.approved(&present, Some(&Host::new().files())).unwrap());
+    assert!(host.files().check_root_key().is_err());
 }
 
 #[test]
@@ -152,6 +154,9 @@ fn root_copies_no_path_and_follows_no_link_of_the_node() {
             .check_copy(&host.changed("guest.elf", "/etc/shadow"))
             .is_err()
     );
+    let mut listed = host.of_root();
+    listed.0["node"][1] = "['b', '192.0.2.2:7100', [], ['203.0.113.99']]".parse().unwrap();
+    assert!(host.files().check_copy(&listed).is_err());
     other.keep(&other.changed("tcp/7", "tcp/8"));
     let [own, others] = [&host, &other].map(|it| it.file.with_file_name("state/door.settings"));
     std::os::unix::fs::symlink(others, &own).unwrap();

@@ -195,7 +195,8 @@ async fn after_a_year_etcd_is_compacted_and_members_catch_up() {
         return;
     };
     let etcd = members.age().await;
-    let (log, last) = (begun(&members).await, YEAR + 1200);
+    // A new leader compacts at its first look, whenever that is, and then after 1024 further writes.
+    let (log, last) = (begun(&members).await, YEAR + 1000 + 1024);
     log.clear().await.unwrap();
     store_agreed(&log, YEAR, None, &[(-1, 0, 1)]).await;
     log.put_row(row(YEAR, 1, 1)).await.unwrap();

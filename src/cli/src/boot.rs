@@ -45,6 +45,7 @@ pub(super) fn boot(arguments: &BootArgs) -> Result<(), Failure> {
     cluster.guest.saved = None; // it may name the file that is about to be made
     let files = judge(&cluster, Past::None)?;
     let mut solo = Solo::new(&cluster, &files, AgreedTime(clock::wall_ns()))?;
+    solo.use_latest_revision();
     let mut file = create(arguments)?;
     let executed = run(&mut solo, arguments)?;
     let state = solo.guest().save_machine();

@@ -277,9 +277,17 @@ fn bytes(count: u64, unit: &str, has_thousands: bool) -> Option<u64> {
     if let Some((base, power)) = unit.strip_prefix("byte*").and_then(|it| it.split_once('^')) {
         return count.checked_mul(base.parse::<u64>().ok()?.checked_pow(power.parse().ok()?)?);
     }
-    let power = "bkmgt"
-        .find(unit.chars().next().unwrap_or('b'))
-        .filter(|_| !unit.contains('*'))? as u32;
+    let prefix = ["bytes", "byte", "ib", "b", ""]
+        .iter()
+        .find_map(|it| unit.strip_suffix(it))?;
+    let prefixes = [
+        ["", "", ""],
+        ["k", "kilo", "kibi"],
+        ["m", "mega", "mebi"],
+        ["g", "giga", "gibi"],
+        ["t", "tera", "tebi"],
+    ];
+    let power = prefixes.iter().position(|it| it.contains(&prefix))? as u32;
     let base: u64 = if has_thousands && unit.len() == 2 { 1000 } else { 1024 };
     count.checked_mul(base.pow(power))
 }

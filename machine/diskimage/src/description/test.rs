@@ -160,3 +160,13 @@ fn keys_that_vmware_does_not_use_are_not_taken() {
         assert_eq!((read.drives.len(), read.nics[0].mac.unwrap()[5]), (0, last));
     }
 }
+
+#[test]
+fn only_units_of_bytes_are_read() {
+    for unit in ["M", "MB", "MiB", "MegaBytes", "byte * 2^20"] {
+        assert_eq!(super::bytes(3, unit, false), Some(3 << 20), "{unit}");
+    }
+    for unit in ["bit", "blocks", "Megabits", "MHz", "byte * 512"] {
+        assert_eq!(super::bytes(3, unit, false), None, "{unit}");
+    }
+}

@@ -145,6 +145,7 @@ fn of_node(arguments: &CheckArgs, file: &Path, config: &Config) -> Result<Vec<Fi
     findings.extend(quorate_manage::in_force::unfinished_move(file));
     let pending = quorate_manage::in_force::settings(file)?.pending;
     findings.extend(edits::unapplied(&pending.edits).chain(edits::unapproved(file, &pending.next)));
+    findings.extend(edits::unshared(config));
     findings.extend(network::interfaces(&pending.next));
     if !paths::is_cut_off(config, paths) {
         findings.extend(network::ways_to_guest(

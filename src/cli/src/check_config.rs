@@ -34,6 +34,9 @@ pub(super) fn check_config(config: &Config) -> Result<(), Failure> {
     if guest.hardware == Some(2) {
         text += "# this PC has hardware version 2; the virtio drivers of FreeBSD need hardware = 3 in [guest]: see guests.md\n";
     }
+    if config.cluster.checkpoint.every_s.is_none() {
+        text += "# the settings have no every_s, so checkpoints come by need, and its value above does not apply\n";
+    }
     if config.cluster.keeps_blocks_on_nodes() {
         text += "# the blocks of checkpoints stay on the nodes\n";
     }

@@ -81,7 +81,7 @@ pub(super) fn db(
             ))
         }
         DbCommand::Move(arguments) => super::moving::run(arguments, &settings?, &config()?),
-        DbCommand::Recover(arguments) => super::recover::recover(arguments, &Config::at_start(&settings?)?),
+        DbCommand::Recover(arguments) => super::recover::recover(arguments, &settings?),
         DbCommand::Check { store, json } => {
             let config = (!store.is_named()).then(config).transpose()?;
             let mut target = store.target_of(config.as_ref().map(|config| &config.cluster))?;

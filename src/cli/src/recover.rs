@@ -1,5 +1,6 @@
 //! `quorate db recover`.
 
+use std::path::Path;
 use std::time::Duration;
 
 use clap::Args;
@@ -37,7 +38,8 @@ pub(crate) struct RecoverArgs {
     json: bool,
 }
 
-pub(super) fn recover(it: &RecoverArgs, config: &Config) -> Result<(), Failure> {
+pub(super) fn recover(it: &RecoverArgs, file: &Path) -> Result<(), Failure> {
+    let config = &Config::at_start(file)?;
     let recovery = Recovery {
         store: it.store.clone(),
         accept_data_loss: it.accept_data_loss,
@@ -46,7 +48,7 @@ pub(super) fn recover(it: &RecoverArgs, config: &Config) -> Result<(), Failure> 
         skip_damaged: it.skip_damaged,
         time_limit: it.time_limit,
     };
-    recover::recover(&recovery, config, |recovered| match recovered {
+    recover::recover(&recovery, (file, config), |recovered| match recovered {
         _ if it.json => print_json(&recovered),
         None => print(b"the database has all that this node has run: there is nothing to recover\n"),
         Some(recovered) => print(show(&recovered, config).as_bytes()),

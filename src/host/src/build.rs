@@ -67,6 +67,13 @@ pub fn is_before_0_3(name: &str) -> bool {
     [FORMER, "0.2.0"].contains(&name.split_once('+').map_or(name, |(version, _)| version))
 }
 
+/// The same for release 0.4.0.
+#[doc(hidden)]
+#[must_use]
+pub fn is_before_0_4(name: &str) -> bool {
+    is_before_0_3(name) || name.starts_with("0.3.")
+}
+
 /// Where the program of [`is_former`] belongs.
 #[must_use]
 pub fn former_program() -> PathBuf {

@@ -4,6 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use quorate_guest::backup::Backups;
+use quorate_guest::settings::APPROVAL;
 use quorate_guest::settings::{Config, Files, SharedSettings, hash_in};
 use quorate_node::node::snapshot_times_file;
 use quorate_store::etcd::url::Member;
@@ -67,7 +68,7 @@ pub fn gather(file: &Path, config: &Config) -> Result<Gathered, Failure> {
     // A restored machine gets another store, so this one's password stays out.
     cluster.remove("store");
     cluster.remove("witnesses");
-    cluster.remove("approval");
+    cluster.remove(APPROVAL);
     let witnesses = SharedSettings::default().with_witnesses(config.cluster.witnesses().iter().map(Member::host));
     texts.push((WITNESSES.to_owned(), witnesses.to_string().into_bytes()));
     let guest = inner(&mut cluster, "guest")?;

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use quorate_guest::copy::open_store;
 use quorate_guest::moving::{MoveError, Mover, Stage};
-use quorate_guest::settings::{Config, Moves, Store};
+use quorate_guest::settings::{Config, Files, Moves, Store};
 use quorate_node::admin::{self, Client, NodeState};
 use quorate_protocol::log::moving::MoveNotice;
 use quorate_protocol::log::{Entry, Index, Log, LogError};
@@ -127,7 +127,7 @@ impl<'a> Present<'a> {
     /// Returns the new store, the last entry of the present one, and the nodes that have said that they follow.
     async fn move_to(&self, file: &Path, target: Target) -> Result<(Store, Option<Index>, Vec<String>), Failure> {
         let (config, machine) = (self.config, &self.config.cluster.machine);
-        let notice = self.notice(&target).await?;
+        let notice = self.notice(file, &target).await?;
         let store = match target.store {
             Store::Etcd(_) => self.start_member(file, &notice).await?,
             Store::Sqlite(path) => target::create_file(&path, config).map(|()| Store::Sqlite(path))?,
@@ -167,9 +167,10 @@ impl<'a> Present<'a> {
         Ok((store, Some(mover.switch(copied).await?.index), nodes))
     }
 
-    async fn notice(&self, target: &Target) -> Result<MoveNotice, Failure> {
+    async fn notice(&self, file: &Path, target: &Target) -> Result<MoveNotice, Failure> {
         let head = self.log.head().await.map_err(MoveError::Source)?;
         let (mut notice, operators) = (target.notice(head), &self.config.cluster.operators);
+        Files::read(file)?.approve_move(&mut notice)?;
         if !operators.is_empty() {
             notice.sign(&self.genesis.chain.0, &self.arguments.operator.one_of(operators)?.1);
         }
@@ -219,7 +220,7 @@ impl<'a> Present<'a> {
             }
             sleep(LOOK_EVERY).await;
         }
-        let store = moves.store(notice)?;
+        let store = moves.believed(notice, &Files::read(file)?)?;
         target::found(file, self.config, &store).await?;
         Ok(store)
     }

@@ -7,6 +7,7 @@ mod moves;
 
 use std::collections::BTreeSet;
 use std::fs::File;
+use std::path::Path;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -78,6 +79,7 @@ pub struct Recovered {
 /// The node on this host.
 #[derive(Clone)]
 struct Own<'a> {
+    file: &'a Path,
     config: &'a Config,
     arguments: &'a Recovery,
     url: String,
@@ -94,7 +96,7 @@ struct Own<'a> {
 /// `tell` gets the result before the guest's files are copied, which may take long. `None`: nothing had to be done.
 pub fn recover(
     arguments: &Recovery,
-    config: &Config,
+    (file, config): (&Path, &Config),
     tell: impl FnOnce(Option<Recovered>) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     let directory = Directory::of(&config.state_dir, &config.cluster.machine);
@@ -108,6 +110,7 @@ pub fn recover(
         url: arguments.store.clone().unwrap_or_else(|| config.cluster.store.url()),
         serves: status.as_ref().is_some_and(|status| status.readiness.votes()),
         peers: status.map_or(Vec::new(), |status| status.peers),
+        file,
         config,
         arguments,
         directory,
@@ -494,7 +497,9 @@ mod tests {
         let (_directory, file) = crate::sample::host();
         let config = Config::in_force(&file).unwrap();
         assert_eq!(
-            recover(&Recovery::default(), &config, |_| Ok(())).unwrap_err().exit,
+            recover(&Recovery::default(), (&file, &config), |_| Ok(()))
+                .unwrap_err()
+                .exit,
             Exit::Data
         );
         let first = lock(&config).unwrap();

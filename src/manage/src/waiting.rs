@@ -1,7 +1,9 @@
 //! What commands need to wait: polling, a runtime for the database, and time for a node to catch up.
 
+use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
+use quorate_guest::settings::Config;
 use quorate_node::admin::AdminError;
 
 use crate::{Exit, Failure};
@@ -53,4 +55,13 @@ pub fn ask_soon<T>(subject: &str, ask: impl Fn() -> Result<T, AdminError>) -> Re
             answer => return Ok(answer?),
         }
     }
+}
+
+/// The names of the other nodes that listen at their addresses.
+pub(crate) fn listening(config: &Config) -> impl Iterator<Item = &str> {
+    const ANSWERS_WITHIN: Duration = Duration::from_millis(500);
+    let others = config.cluster.current_nodes().filter(|(id, _)| *id != config.me);
+    others
+        .filter(|(_, node)| TcpStream::connect_timeout(&node.peer, ANSWERS_WITHIN).is_ok())
+        .map(|(_, node)| node.name.as_str())
 }

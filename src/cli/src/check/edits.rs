@@ -34,6 +34,18 @@ pub(super) fn unapplied(edits: &[Edit]) -> impl Iterator<Item = Finding> {
     })
 }
 
+/// Names the edits that the node has started with, and that the log's settings lack.
+pub(super) fn unshared(config: &Config) -> Option<Finding> {
+    let edits = config
+        .logged_settings()
+        .unshared(&config.shared, config.shared.revised()?.entry);
+    let keys = Vec::from_iter(edits.into_iter().map(|it| it.key)).join(", ");
+    let remedy =
+        "`quorate config apply` gives them to all hosts; or undo the edit of cluster.toml, and restart the node";
+    let found = format!("this node has started with other values than the log's for {keys}");
+    (!keys.is_empty()).then(|| Finding::new("settings", found, Verdict::Look, remedy))
+}
+
 /// Whether root's services follow the settings that the node has kept.
 pub(super) fn unapproved(file: &Path, next: &Config) -> Option<Finding> {
     // `join` of an earlier release puts it there.

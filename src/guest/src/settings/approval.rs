@@ -2,12 +2,14 @@
 //!
 //! Root routes the guest's addresses, and puts its TAPs into bridges. A change of these comes through the node, which could invent it. So
 //! the hosts' roots share a key that no node can read, and the command that proposes settings adds its signature, the **approval**.
-//! A node checks it, too, so that it agrees to nothing that its root would not follow.
+//! A node checks it, too, so that it agrees to nothing that its root would not follow. The same holds for a move to another store, which
+//! root's commands open.
 
 use std::path::Path;
 
 use ed25519_dalek::{Signature, Signer, SigningKey, VerifyingKey};
 use hex::FromHex;
+use quorate_protocol::log::moving::MoveNotice;
 use toml::{Table, Value};
 
 use super::key::{read_node_key, read_secret};
@@ -18,6 +20,9 @@ use super::{Config, ConfigError, Files, SharedSettings, read_table};
 pub const ROOT_KEY: &str = "root.key";
 /// Its public half, as `quorate key node` prints that. A host without this file believes its node.
 pub const ROOT_PUB: &str = "root.pub";
+
+/// The approval of a move is a detached signature among the files of its notice.
+pub const MOVE_APPROVAL: &str = "store.sig";
 
 const GET_KEY: &str =
     "copy root.key and root.pub from another node's host, or make new ones as docs/reference/security.md says";
@@ -40,6 +45,18 @@ fn claims(settings: &SharedSettings) -> String {
     let nics = Vec::from_iter(tables("network").map(of_nic));
     let nodes = Vec::from_iter(tables("node").filter_map(|node| of(node, "external")));
     serde_json::json!([nics, nodes]).to_string()
+}
+
+/// What `notice` asks of root. No [`claims`] begin like this.
+fn destination(notice: &MoveNotice) -> String {
+    let files = Vec::from_iter(notice.files.iter().filter(|it| it.0 != MOVE_APPROVAL));
+    serde_json::json!(["move", notice.url, files]).to_string()
+}
+
+fn has_signed(key: &VerifyingKey, text: &str, signature: &str) -> bool {
+    signature
+        .parse::<Signature>()
+        .is_ok_and(|it| key.verify_strict(text.as_bytes(), &it).is_ok())
 }
 
 impl Files {
@@ -67,21 +84,46 @@ impl Files {
         };
         let mut written = [&settings.0, &public]
             .into_iter()
-            .filter_map(|it| it.get(APPROVAL)?.as_str()?.parse::<Signature>().ok());
-        Ok(written.any(|it| key.verify_strict(claims(settings).as_bytes(), &it).is_ok()))
+            .filter_map(|it| it.get(APPROVAL)?.as_str());
+        Ok(written.any(|it| has_signed(&key, &claims(settings), it)))
     }
 
-    /// `settings` with the approval of this host's root.
-    fn sign(&self, settings: &SharedSettings) -> Result<SharedSettings, ConfigError> {
+    /// That of this host's root for `text`.
+    fn signature(&self, text: &str) -> Result<String, ConfigError> {
         let (file, fix) = (self.beside(ROOT_KEY), GET_KEY);
         let key = SigningKey::from_bytes(&read_secret(&file, "root's key", fix)?);
         if self.public()?.is_some_and(|(public, _)| public != key.verifying_key()) {
             let what = "it does not belong to root.pub".to_owned();
             return Err(ConfigError::Key { file, what, fix });
         }
-        let (mut signed, signature) = (settings.clone(), key.sign(claims(settings).as_bytes()));
-        signed.0.insert(APPROVAL.to_owned(), format!("{signature:x}").into());
+        Ok(format!("{:x}", key.sign(text.as_bytes())))
+    }
+
+    /// `settings` with the approval of this host's root.
+    fn sign(&self, settings: &SharedSettings) -> Result<SharedSettings, ConfigError> {
+        let mut signed = settings.clone();
+        signed
+            .0
+            .insert(APPROVAL.to_owned(), self.signature(&claims(settings))?.into());
         Ok(signed)
+    }
+
+    /// Gives `notice` the approval of this host's root, if it needs one.
+    pub fn approve_move(&self, notice: &mut MoveNotice) -> Result<(), ConfigError> {
+        if !self.believes_move(notice)? {
+            notice
+                .files
+                .push((MOVE_APPROVAL.to_owned(), self.signature(&destination(notice))?));
+        }
+        Ok(())
+    }
+
+    /// Whether this host needs no approval, or `notice` has one that is valid here.
+    pub fn believes_move(&self, notice: &MoveNotice) -> Result<bool, ConfigError> {
+        let written = notice.files.iter().find(|it| it.0 == MOVE_APPROVAL);
+        Ok(self
+            .public()?
+            .is_none_or(|(key, _)| written.is_some_and(|it| has_signed(&key, &destination(notice), &it.1))))
     }
 
     /// The text of [`ROOT_PUB`] for a new host. It approves the first settings, which a node still has when the file is edited.
@@ -141,7 +183,10 @@ impl Files {
     /// Refuses the same, and files that only the node names.
     pub fn check_copy(&self, settings: &SharedSettings) -> Result<(), ConfigError> {
         self.check_believed(settings)?;
-        SharedSettings(settings.on_host(&self.own.0)).check_paths(&[&self.own])
+        SharedSettings(settings.on_host(&self.own.0)).check_paths(&[&self.own]).map_err(|error| ConfigError::Misfit {
+            what: error.to_string(),
+            fix: "apply or undo a pending edit of that path; or, if `quorate config show` is right, write it into cluster.toml",
+        })
     }
 
     /// Whether root follows the node from the settings `before` to the `proposed` ones, or loses nothing by them.

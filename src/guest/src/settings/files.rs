@@ -93,7 +93,7 @@ impl Files {
         let mut sources = self.sources()?;
         sources.run.settings = running.map(Text).or(sources.run.settings);
         let Resolved { in_force, next, edits } = sources.resolve();
-        let (next, former_store) = after_moves(self.with_written_store(&next)?)?;
+        let (next, former_store) = self.after_moves(self.with_written_store(&next)?)?;
         // An edit may follow a file that was renamed, or a change of node.toml. Then no command could work without it.
         let has_files = |it: &Config| {
             it.cluster.guest == next.cluster.guest || it.cluster.guest.clone().files_mut().all(|file| file.exists())
@@ -111,7 +111,18 @@ impl Files {
 
     /// This host's settings, if the `shared` ones were in force.
     fn with(&self, shared: &SharedSettings) -> Result<Config, ConfigError> {
-        Ok(after_moves(self.with_written_store(shared)?)?.0)
+        Ok(self.after_moves(self.with_written_store(shared)?)?.0)
+    }
+
+    /// `config` with the store that the machine is in, and the one that it has left.
+    fn after_moves(&self, mut config: Config) -> Result<(Config, Option<Store>), ConfigError> {
+        let (moves, written) = (Moves::of(&config), config.cluster.store.clone());
+        let moved = moves
+            .in_force(&written)?
+            .map(|notice| moves.believed(&notice, self))
+            .transpose()?;
+        config.cluster.use_store(moved.clone().unwrap_or(written.clone()));
+        Ok((config, moved.and(Some(written))))
     }
 
     pub(crate) fn with_written_store(&self, shared: &SharedSettings) -> Result<Config, ConfigError> {
@@ -134,17 +145,6 @@ impl Files {
     }
 }
 
-/// `config` with the store that the machine is in, and the one that it has left.
-fn after_moves(mut config: Config) -> Result<(Config, Option<Store>), ConfigError> {
-    let (moves, written) = (Moves::of(&config), config.cluster.store.clone());
-    let moved = moves
-        .in_force(&written)?
-        .map(|notice| moves.store(&notice))
-        .transpose()?;
-    config.cluster.use_store(moved.clone().unwrap_or(written.clone()));
-    Ok((config, moved.and(Some(written))))
-}
-
 impl Settings {
     /// Those of the `node.toml` at `path`.
     pub fn load(path: &Path) -> Result<Settings, ConfigError> {
@@ -160,7 +160,8 @@ impl Config {
 
     /// [`Pending::next`], for a service that starts, and for a command that prepares its start.
     pub fn at_start(path: &Path) -> Result<Config, ConfigError> {
-        Ok(Settings::load(path)?.pending.next)
+        let files = Files::read(path)?;
+        files.with(&files.sources()?.resolve().next)
     }
 
     /// What would be in force with these `shared` settings, which somebody on this host has written.

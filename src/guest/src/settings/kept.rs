@@ -13,19 +13,21 @@ use serde::de::DeserializeOwned;
 /// The first byte of what [`write_kept`] writes; postcard follows.
 const FORMAT: u8 = 1;
 
+/// The bytes of a file of the node, which may have put a link or a FIFO there for root.
+pub(super) fn read_plain(path: &Path) -> io::Result<Vec<u8>> {
+    let (flags, mut bytes) = (libc::O_NOFOLLOW | libc::O_NONBLOCK, Vec::new());
+    let file = File::options().read(true).custom_flags(flags).open(path)?;
+    file.take(3 * quorate_host::text::BYTES_MAX).read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
+
 /// What [`write_kept`] has written. Users other than root and the service's see no file.
 pub(super) fn read_kept<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
     use io::ErrorKind::{NotADirectory, NotFound, PermissionDenied};
-    // The node may have put a link or a FIFO there for root.
-    let opened = File::options()
-        .read(true)
-        .custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK)
-        .open(path);
-    let (file, mut bytes) = match opened {
+    let bytes = match read_plain(path) {
         Err(error) if [NotFound, NotADirectory, PermissionDenied].contains(&error.kind()) => return Ok(None),
-        file => (file?, Vec::new()),
+        bytes => bytes?,
     };
-    file.take(3 * quorate_host::text::BYTES_MAX).read_to_end(&mut bytes)?;
     let value = bytes.strip_prefix(&[FORMAT]).and_then(|rest| {
         let (value, hash) = postcard::take_from_bytes(rest).ok()?;
         // Release 0.3.0 writes no hash, and ignores it.

@@ -1,11 +1,11 @@
 //! What a node keeps of its [`Sources`], because it cannot write its own files: `STATE_DIR/MACHINE.settings` and `MACHINE.running`.
 
-use std::io;
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use super::kept::{encode, read_kept, write_kept};
 use super::sources::{Logged, Run, Sources};
-use super::{ConfigError, SharedSettings};
+use super::{ConfigError, Difference, SharedSettings};
 
 /// One machine's settings from the log, on this host.
 #[derive(Debug, Clone)]
@@ -77,12 +77,12 @@ impl LoggedSettings {
         Some(self.read().ok()??.first?.0)
     }
 
-    /// What the other hosts run with, as far as this one knows: the log's settings, or else those of its first run.
+    /// The keys in which `settings` differ from those that the other hosts run with since `entry`, as far as this host knows.
     #[doc(hidden)]
     #[must_use]
-    pub fn agreed(&self) -> Option<SharedSettings> {
-        let Sources { log, run, .. } = self.sources(&SharedSettings::default()).ok()?;
-        Some(log.map(|it| it.settings).or(run.first)?.0)
+    pub fn unshared(&self, settings: &SharedSettings, entry: u64) -> Vec<Difference> {
+        self.sources(settings)
+            .map_or(Vec::new(), |it| it.unshared(settings, entry))
     }
 
     /// Whether the log is known to have the `[guest]` and the `[network]` of `settings`.
@@ -112,8 +112,10 @@ impl LoggedSettings {
 
     /// The guest waits for this, so there is no fsync.
     fn write_run(&self, run: &Run) -> io::Result<()> {
-        let new = self.run_file().with_added_extension("new");
-        std::fs::write(&new, encode(run)?).and_then(|()| std::fs::rename(new, self.run_file()))
+        let mut new = tempfile::NamedTempFile::new_in(self.0.with_file_name("."))?;
+        new.write_all(&encode(run)?)?;
+        new.persist(self.run_file())?;
+        Ok(())
     }
 
     /// This host gets new settings.

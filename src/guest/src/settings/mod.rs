@@ -44,7 +44,7 @@ mod witness;
 #[cfg(test)]
 mod test;
 
-pub use approval::{ROOT_KEY, ROOT_PUB};
+pub use approval::{MOVE_APPROVAL, ROOT_KEY, ROOT_PUB};
 pub use checkpoint::Checkpoints;
 pub use cloud_init::CloudInit;
 pub use cluster::{Cluster, ClusterNode, Detect, Timing};
@@ -66,7 +66,7 @@ pub use node::{Config, Hooks, Limits, LogFormat, LogSettings, Metrics, NeedLinks
 pub use paths::path_text;
 pub use peers::{ClusterKey, PeersConfig};
 pub use screen::Vnc;
-pub use shared::{Difference, Hardware, LOCAL_KEYS, Revised, SharedSettings, by_hash, each_path, hash_in};
+pub use shared::{APPROVAL, Difference, Hardware, LOCAL_KEYS, Revised, SharedSettings, by_hash, each_path, hash_in};
 pub use sources::{Edit, EditState};
 pub use values::{Blake3, Bounded, Egress, Mac, NicModel, Release, Store};
 pub use web::Web;

@@ -10,7 +10,7 @@
 
 use std::fs::{self, DirBuilder, File};
 use std::io;
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::PathBuf;
 
 use machine::whole::AsWhole;
@@ -19,8 +19,8 @@ use quorate_protocol::log::moving::MoveNotice;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::kept::{read_kept, write_kept};
-use super::{Config, ConfigError, Store};
+use super::kept::{read_kept, read_plain, write_kept};
+use super::{Config, ConfigError, Files, Store};
 
 const NEXT: &str = "next";
 const EARLIER: &str = "earlier";
@@ -96,6 +96,26 @@ impl Moves {
         let store = Store::try_from(notice.url.clone()).map_err(|what| self.damaged(&what))?;
         let directory = self.files_of(notice);
         Ok(store.with_files(|file| directory.join(file.file_name().unwrap_or_default())))
+    }
+
+    /// The same for a process that opens the store, and may have more rights than the node. `files`: this host's.
+    #[doc(hidden)]
+    pub fn believed(&self, notice: &MoveNotice, files: &Files) -> Result<Store, ConfigError> {
+        let (store, directory) = (self.store(notice)?, self.files_of(notice));
+        let is_kept =
+            |(name, text): &(String, String)| read_plain(&directory.join(name)).is_ok_and(|it| it == text.as_bytes());
+        let state_dir = self.path.with_file_name(".").metadata();
+        let why = match state_dir.is_ok_and(|it| it.uid() == nix::unistd::geteuid().as_raw()) {
+            false if !files.believes_move(notice)? => "no root has approved that with this host's key",
+            false if !notice.files.iter().all(is_kept) => "the keys or certificates for that have changed",
+            _ => return Ok(store),
+        };
+        Err(ConfigError::Unusable {
+            file: self.path.clone(),
+            what: format!("the node knows of a move to {:?}, but {why}", store.to_string()),
+            fix: "copy `store` in cluster.toml, and the secrets that it names, from a host on which `quorate db move --finish` \
+                  succeeds; then remove this directory, and restart the services",
+        })
     }
 
     /// Keeps `notice`, which was checked, as the next one.

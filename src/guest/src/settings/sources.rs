@@ -131,6 +131,19 @@ impl Sources {
         }
     }
 
+    /// Compares `settings` with those of the log's `entry`, or else of the first run. The guest's files and the hosts may differ for
+    /// other reasons than an edit.
+    pub fn unshared(&self, settings: &SharedSettings, entry: u64) -> Vec<Difference> {
+        let agreed = self.log.as_ref().map(|it| &it.settings).or(self.run.first.as_ref());
+        let edits = agreed
+            .filter(|it| it.0.entry() == entry)
+            .into_iter()
+            .flat_map(|it| it.0.differences(settings));
+        edits
+            .filter(|edit| !["guest.", "node[", WITNESSES].iter().any(|it| edit.key.starts_with(it)))
+            .collect()
+    }
+
     /// The node goes from the settings `before` to those that are `logged`. It has last read the file as `read`.
     pub fn cut_over(&mut self, read: &SharedSettings, before: &SharedSettings, logged: &SharedSettings) {
         let first = self.log.as_ref().and_then(|log| log.first.clone());

@@ -14,6 +14,7 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use quorate_guest::settings::APPROVAL;
 use quorate_guest::settings::{Cluster, Config, Difference, Files, ROOT_PUB, Revised, SharedSettings};
 use quorate_node::admin::{
     self, AdminError, Client, NodeState, Process, ProposalStatus, SettingsStatus, Status, TriedStatus,
@@ -198,7 +199,7 @@ impl<'a> Change<'a> {
             changed.changes.extend(planned.open_ports()?);
         }
         planned.settings = self.approved(planned.settings, &status.version)?;
-        if planned.settings.0.contains_key("approval") && !planned.settings.has_claims_of(&self.present) {
+        if planned.settings.0.contains_key(APPROVAL) && !planned.settings.has_claims_of(&self.present) {
             self.likely_cause
                 .get_or_insert("all hosts need the same root.key and root.pub".to_owned());
         }
@@ -235,20 +236,10 @@ impl<'a> Change<'a> {
     }
 
     /// The edits that this host's node has started with, and that the other hosts get beside these `changes`.
-    /// The guest's files and the hosts may differ for other reasons.
     fn spread(&self, planned: &Planned, changes: &[Difference]) -> Vec<Difference> {
-        let agreed = self
-            .host
-            .as_ref()
-            .and_then(|host| host.config.logged_settings().agreed());
-        let agreed = agreed.filter(|it| it.revised().unwrap_or_default().entry == self.entry);
-        let mut edits = agreed.map_or(Vec::new(), |it| it.differences(&planned.settings));
-        edits.retain(|edit| {
-            !["guest.", "node[", "witnesses"]
-                .iter()
-                .any(|it| edit.key.starts_with(it))
-                && changes.iter().all(|it| it.key != edit.key)
-        });
+        let kept = self.host.iter().map(|host| host.config.logged_settings());
+        let mut edits = Vec::from_iter(kept.flat_map(|it| it.unshared(&planned.settings, self.entry)));
+        edits.retain(|edit| changes.iter().all(|it| it.key != edit.key));
         for Difference { key, .. } in edits.iter().filter(|_| self.arguments.quiet) {
             note(format!("note: this also gives all hosts this host's edit of {key}"));
         }
@@ -257,7 +248,7 @@ impl<'a> Change<'a> {
 
     /// The `wanted` settings with root's approval, which nodes of a `version` before 0.4.0 cannot read.
     fn approved(&self, wanted: SharedSettings, version: &str) -> Result<SharedSettings, Failure> {
-        if !quorate_host::build::is_before_0_3(version) && !version.starts_with("0.3.") {
+        if !quorate_host::build::is_before_0_4(version) {
             let files = self.host.as_ref().map(|host| Files::read(&host.file)).transpose()?;
             return Ok(wanted.approved(&self.present, files.as_ref())?);
         }

@@ -21,6 +21,7 @@ use crate::init::{self, built_in};
 use crate::install::{self, Invitation, Secret, at};
 use crate::operator::OperatorKey;
 use crate::report::note;
+use crate::waiting::listening;
 use crate::waiting::runtime;
 use crate::{Exit, Failure};
 
@@ -296,7 +297,7 @@ fn invitation(file: &Path, node: &str) -> Result<Invitation, Failure> {
     }
     let (cluster, secrets) = (file.with_file_name("cluster.toml"), file.with_file_name("secrets"));
     let (config, files) = (crate::in_force::settings(file)?.in_force, Files::read(file)?);
-    files.check_believed(&config.shared)?;
+    files.check_copy(&config.shared)?;
     let mut invitation = Invitation {
         machine: config.cluster.machine.clone(),
         node: node.to_owned(),
@@ -376,10 +377,14 @@ fn add_key(
     key: PublicKey,
 ) -> Result<String, Failure> {
     let status = admin::client::status(&config.admin.socket).ok();
-    if status.is_none() {
-        note(
-            "warning: this host's node does not answer, so only its file gets the key; if most nodes run, use one of their hosts",
-        );
+    let most_listen = || 2 * listening(config).count() > config.cluster.current_nodes().count();
+    if status.is_none() && config.settings_from_log && most_listen() {
+        let why = "this host's node does not answer, so the others would not learn the new key";
+        return Err(Failure::unchanged(
+            Exit::Temporary,
+            why,
+            "start this node, or run the command on another host",
+        ));
     }
     let has_settings = || {
         admin::Client::connect(&config.admin.socket)

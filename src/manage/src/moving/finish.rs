@@ -5,7 +5,7 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, chown};
 use std::path::{Path, PathBuf};
 
 use quorate_guest::moving::MoveError;
-use quorate_guest::settings::{Config, Moves, Settings, Store, Witness};
+use quorate_guest::settings::{Config, Files, MOVE_APPROVAL, Moves, Settings, Store, Witness};
 use quorate_protocol::log::moving::MoveNotice;
 use quorate_store::etcd::status;
 use quorate_store::etcd::url::Url;
@@ -61,13 +61,15 @@ pub struct Finished {
 pub fn finish(file: &Path) -> Result<Finished, Failure> {
     let Settings { in_force, pending } = Settings::load(file)?;
     let _lock = crate::recover::lock(&in_force)?.ok_or(MoveError::Contended)?;
-    let notice = pending
+    let mut notice = pending
         .former_store
         .map(|it| Moves::of(&in_force).in_force(&it))
         .transpose()?
         .flatten();
     let mut text = String::new();
-    if let Some(notice) = &notice {
+    if let Some(notice) = &mut notice {
+        Moves::of(&in_force).believed(notice, &Files::read(file)?)?;
+        notice.files.retain(|it| it.0 != MOVE_APPROVAL);
         notice
             .check(&[0; 32], &[])
             .map_err(|why| Failure::new(Exit::Data, why, "edit `store` in cluster.toml"))?;

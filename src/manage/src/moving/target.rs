@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
 use std::path::{Path, PathBuf};
 
-use quorate_guest::settings::{Config, Moves, Store};
+use quorate_guest::settings::{Config, Files, MOVE_APPROVAL, Moves, Store};
 use quorate_protocol::log::Head;
 use quorate_protocol::log::moving::{FILE_PREFIX, MoveNotice};
 use quorate_store::etcd::status;
@@ -90,9 +90,10 @@ impl Target {
             unreachable!("it is the URL of the built-in store")
         };
         // An earlier attempt may have begun a store with its key.
-        let is_same = |next: &MoveNotice| moves.store(next).is_ok_and(|it| it.id() == store.id());
+        let own = Files::read(file)?;
+        let is_same = |next: &MoveNotice| moves.believed(next, &own).is_ok_and(|it| it.id() == store.id());
         let files = match moves.next().filter(is_same) {
-            Some(next) => next.files,
+            Some(next) => next.files.into_iter().filter(|it| it.0 != MOVE_APPROVAL).collect(),
             None if matches!(config.cluster.store, Store::Etcd(_)) => Vec::new(),
             None => {
                 if left_over(&config.state_dir, &config.cluster.machine, None).is_some()

@@ -17,6 +17,7 @@ use quorate_store::member::archive_url;
 use quorate_store::{self as store, AnyLog, Missing, Store};
 
 use super::{FORMER_TIMEOUT, Own};
+use crate::waiting::listening;
 use crate::waiting::runtime;
 use crate::{Exit, Failure};
 
@@ -49,7 +50,7 @@ impl Own<'_> {
             self.config.cluster.machine
         );
         let runs = |other| Err(Failure::unchanged(Exit::Temporary, format!("node {other} runs"), fix));
-        self.other_node().map_or(Ok(()), runs)
+        listening(self.config).next().map_or(Ok(()), runs)
     }
 
     /// Fails if `log` has a state that replaces the copy, as after this very command.

@@ -1,35 +1,20 @@
 //! Ends the moves that this node has heard of, before `quorate db recover` opens a store. Their commands may only be suspended.
 
-use std::net::TcpStream;
-use std::time::Duration;
-
 use quorate_guest::moving::{leads_elsewhere, revoke};
 use quorate_guest::recovery::{self, Found, Standing};
-use quorate_guest::settings::{Moves, Store};
+use quorate_guest::settings::{Files, Moves, Store};
 use quorate_protocol::log::{Lease, Log, LogError, Term};
 use quorate_store::AnyLog;
 
 use super::{FORMER_TIMEOUT, Own};
 use crate::report::note;
+use crate::waiting::listening;
 use crate::{Exit, Failure};
 
-const ANSWERS_WITHIN: Duration = Duration::from_millis(500);
-
 impl Own<'_> {
-    /// One that listens at its address.
-    pub(super) fn other_node(&self) -> Option<&str> {
-        let mut others = self
-            .config
-            .cluster
-            .current_nodes()
-            .filter(|(id, _)| *id != self.config.me);
-        let found = others.find(|(_, node)| TcpStream::connect_timeout(&node.peer, ANSWERS_WITHIN).is_ok());
-        found.map(|(_, node)| node.name.as_str())
-    }
-
     /// Fails if another node runs, and this one does not. Only a node can hear that the store is gone because the machine has moved.
     pub(super) fn check_others_are_heard(&self) -> Result<(), Failure> {
-        let Some(other) = self.peers.is_empty().then(|| self.other_node()).flatten() else {
+        let Some(other) = self.peers.is_empty().then(|| listening(self.config).next()).flatten() else {
             return Ok(());
         };
         let why = format!("node {other} runs, perhaps from another store, and this node is stopped");
@@ -56,7 +41,7 @@ impl Own<'_> {
         if lease.incarnation != Lease::RECOVERING || !leads_elsewhere(head, known) {
             return Ok(());
         }
-        if self.arguments.replace && self.other_node().is_none() {
+        if self.arguments.replace && listening(self.config).next().is_none() {
             return Ok(());
         }
         let why = "`quorate db move` has taken the machine to a store that this node has not heard of";
@@ -70,8 +55,15 @@ impl Own<'_> {
         let (moves, machine) = (Moves::of(self.config), &self.config.cluster.machine);
         let own = Store::try_from(self.url.clone()).ok().map(|store| store.id());
         for notice in moves.announced() {
-            let Some(target) = moves.store(&notice).ok().filter(|it| Some(it.id()) != own) else {
-                continue;
+            let target = match moves.believed(&notice, &Files::read(self.file)?) {
+                Ok(target) if Some(target.id()) == own => continue,
+                Ok(target) => target,
+                Err(why) => {
+                    note(format!(
+                        "{why}; if such a `quorate db move` still runs on some host, end that"
+                    ));
+                    continue;
+                }
             };
             let has_moved = async {
                 let at = (&*target.url(), machine.as_str(), FORMER_TIMEOUT);

@@ -1,11 +1,12 @@
 //! A node's part in `quorate db move`: it keeps the notice, tries the new store, and goes there when that has the machine.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use quorate_guest::copy::{Directory, Reached};
 use quorate_guest::recovery::{self, Found, Standing};
-use quorate_guest::settings::{Config, Moves, Store};
+use quorate_guest::settings::{Config, Files, Moves, Store};
 use quorate_protocol::log::moving::MoveNotice;
 use quorate_protocol::log::{Entry, Log, NodeId};
 use quorate_protocol::replica::PeerMessage;
@@ -97,7 +98,8 @@ impl<L: Log> Node<L> {
     pub(super) fn check_move(&mut self, from: NodeId, notice: MoveNotice) {
         if self.moving.checking.is_empty() {
             let (config, log) = (self.admin.config().clone(), self.moving.log);
-            let checked = async move { (from, (notice.id(), check(config, log, notice).await.err())) };
+            let file = self.settings_change.file().to_owned();
+            let checked = async move { (from, (notice.id(), check(&file, config, log, notice).await.err())) };
             self.moving.checking.spawn(checked);
         }
     }
@@ -122,7 +124,14 @@ async fn keep(config: &Config, log: &[u8; 32], notice: MoveNotice) -> Result<Sto
     Ok(store)
 }
 
-async fn check(config: Config, log: [u8; 32], notice: MoveNotice) -> Result<(), String> {
+async fn check(file: &Path, config: Config, log: [u8; 32], notice: MoveNotice) -> Result<(), String> {
+    let is_believed = Files::read(file).and_then(|it| it.believes_move(&notice));
+    if !is_believed.map_err(|error| error.to_string())? {
+        return Err(
+            "the move has no approval that fits its host's root.pub; all hosts need the same root.key and root.pub"
+                .to_owned(),
+        );
+    }
     let url = keep(&config, &log, notice).await?.url();
     let written = async {
         let store = store::open(&url, &config.cluster.machine, TIMEOUT, Missing::Refuse).await?;

@@ -66,6 +66,11 @@ impl SettingsChange {
         }
     }
 
+    /// The node's own settings.
+    pub(super) fn file(&self) -> &Path {
+        &self.present.file
+    }
+
     /// The files of the settings that were on trial last, opened.
     pub(super) fn take_checked(&mut self) -> Option<NodeSetup> {
         Some(self.checked.take()?.1.ok()?.setup)

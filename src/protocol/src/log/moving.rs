@@ -16,7 +16,8 @@ const NOTICE: &[u8] = b"quorate 1 move\0";
 pub const BYTES_MAX: usize = 300 << 10;
 /// How the names of its files begin, so that none is mistaken for another secret.
 pub const FILE_PREFIX: &str = "store";
-const FILES_MAX: usize = 3;
+/// Two certificates, a key, and root's approval.
+const FILES_MAX: usize = 4;
 const NAME_BYTES_MAX: usize = 64;
 
 /// Where a machine moves.

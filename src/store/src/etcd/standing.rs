@@ -118,7 +118,12 @@ pub fn finding(tolerance: &Tolerance, members: &[WholeMember]) -> Finding {
         ),
         _ => (Verdict::Look, "join, start or repair the other hosts"),
     };
-    Finding::new("store", tolerance.summary.clone(), verdict, remedy)
+    let silent = members.iter().filter(|it| it.state == MemberState::Unreachable).count();
+    let doubt = match tolerance.spare_hosts < 0 && 2 * silent > members.len() {
+        true => ", unless the other hosts go on without this one",
+        false => "",
+    };
+    Finding::new("store", format!("{}{doubt}", tolerance.summary), verdict, remedy)
 }
 
 #[cfg(test)]

@@ -4,6 +4,8 @@ use std::fs;
 use std::path::PathBuf;
 
 use machine::whole::AsWhole;
+use quorate_protocol::log::moving::MoveNotice;
+use quorate_protocol::log::{Index, Term};
 
 use super::*;
 
@@ -184,4 +186,69 @@ fn the_released_struct_loses_nothing() {
             Config::at_start(&host.file).unwrap()
         );
     }
+}
+
+#[test]
+fn root_opens_no_store_that_the_node_has_made_up() {
+    let host = Host::new();
+    if std::os::unix::fs::chown(host.file.with_file_name("state"), Some(65534), None).is_err() {
+        return skip::skip("it needs root");
+    }
+    let before = host.in_force();
+    let moves = Moves::of(&before);
+    let after = |notice: &MoveNotice| {
+        moves.announce(notice).unwrap();
+        moves.follow(&before.cluster.store, notice).unwrap();
+        Config::in_force(&host.file).map(|it| it.cluster.store)
+    };
+    let mut notice = MoveNotice {
+        after: Index(5),
+        term: Term(1),
+        url: "postgresql://db/q?sslrootcert=store-1.pem".into(),
+        files: vec![("store-1.pem".into(), "text".into())],
+        signature: None,
+    };
+    let mut forged = vec![notice.clone(); 2];
+    Host::new().files().approve_move(&mut forged[1]).unwrap();
+    host.files().approve_move(&mut notice).unwrap();
+    forged.extend([notice.clone(), notice.clone()]);
+    forged[2].url = "sqlite:/etc/passwd".into();
+    forged[3].files[0].1.push('2');
+    for notice in &forged {
+        assert!(after(notice).unwrap_err().to_string().contains("no root has approved"));
+        Config::for_root(&host.file).unwrap();
+    }
+    let store = after(&notice).unwrap();
+    assert_eq!(store, moves.store(&notice).unwrap());
+    let _ = store.with_files(|file| {
+        fs::remove_file(file).unwrap();
+        std::os::unix::fs::symlink(&host.file, file).unwrap();
+        file.to_owned()
+    });
+    assert!(
+        Config::in_force(&host.file)
+            .unwrap_err()
+            .to_string()
+            .contains("have changed")
+    );
+}
+
+#[test]
+fn an_edit_that_only_this_node_has_started_with_is_known() {
+    let host = Host::new();
+    host.keep(&host.changed("tcp/7", "tcp/8"));
+    let unshared = || {
+        let config = host.in_force();
+        Vec::from_iter(
+            config
+                .logged_settings()
+                .unshared(&config.shared, 1)
+                .into_iter()
+                .map(|it| it.key),
+        )
+    };
+    host.write("cluster.toml", &(CLUSTER.to_owned() + "[checkpoint]\nkeep = 9"));
+    assert!(unshared().is_empty());
+    Config::at_start(&host.file).unwrap().record_start().unwrap();
+    assert_eq!(unshared(), ["checkpoint.keep"]);
 }

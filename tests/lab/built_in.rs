@@ -192,6 +192,14 @@ fn a_machine_moves_from_postgresql_to_the_built_in_store_and_back() {
             .iter()
             .for_each(|host| drop(lab.on(host, "quorate db move --finish")))
     };
+    // The second attempt goes on with the store that the first one has begun.
+    lab.on(
+        "c",
+        "cd /etc/quorate/door && cp root.pub /root && quorate key node /root/other.key >root.pub",
+    );
+    let refused = lab.on("b", "! quorate db move built-in --timeout 10 2>&1");
+    assert!(refused.contains("node c: the move has no approval"), "{refused}");
+    lab.on("c", "cp /root/root.pub /etc/quorate/door");
     lab.survives(FLOATING[0], "moved", |lab, _, _| {
         drop(lab.on("b", "quorate db move built-in"))
     });

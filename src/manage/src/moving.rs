@@ -195,7 +195,7 @@ impl<'a> Present<'a> {
                     true => {
                         "the machine stays where it is; SQLite needs all nodes on one host, and a file in state_dir"
                     }
-                    false => "the machine stays where it is; give these hosts access, and run the command again",
+                    false => "the machine stays where it is; mend that on these hosts, and run the command again",
                 };
                 return Err(Failure::new(Exit::Temporary, what, fix));
             }

@@ -137,6 +137,14 @@ pub fn change(site: Site, line: Option<&str>, force: bool) -> Result<(), Failure
         steps.push((file.clone(), rekey::next(&ring, new).ok_or_else(full)?, ring));
     }
     if !force {
+        if line.is_none() && matches!(&steps[..], [store, cluster] if store.2.len() < cluster.2.len()) {
+            let why = "an interrupted change has given this host the cluster's new key, but not the store's";
+            return Err(Failure::unchanged(
+                Exit::Config,
+                why,
+                "run `quorate key change` with its line again",
+            ));
+        }
         check_hosts_answer(site.clone(), steps.iter().map(|it| &it.1), line.is_none())?;
         wait::until_bearable(&site)?;
     }
@@ -153,6 +161,10 @@ pub fn change(site: Site, line: Option<&str>, force: bool) -> Result<(), Failure
         Some(RECORDER),
     ];
     services::restart(&site, &Vec::from_iter(own.into_iter().flatten()))?;
+    // Up to here the services have the former keys, and the empty files tell `quorate check` so.
+    for former in steps.iter().filter(|it| it.1.len() == 1).map(|it| former_file(&it.0)) {
+        fs::remove_file(&former).map_err(at(&former))?;
+    }
     match line.is_none() {
         true if steps.iter().all(|it| it.1 == it.2) => {
             step("this host had no former keys: it has finished before, or has not got its line\n")
@@ -181,9 +193,6 @@ fn write(file: &Path, ring: &Ring, like: &Path) -> Result<(), Failure> {
     let text = |keys: &[[u8; 32]]| String::from_iter(keys.iter().map(|key| hex::encode(key) + "\n"));
     let (former, file) = (former_file(file), file.canonicalize().unwrap_or(file.to_owned()));
     replace_file(&former, &text(&ring[1..]), like)?;
-    if ring.len() == 1 {
-        fs::remove_file(&former).map_err(at(&former))?;
-    }
     Ok(replace_file(&file, &text(&ring[..1]), like)?)
 }
 

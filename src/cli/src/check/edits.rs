@@ -34,12 +34,18 @@ pub(super) fn unapplied(edits: &[Edit]) -> impl Iterator<Item = Finding> {
     })
 }
 
-/// Names the edits that the node has started with, and that the log's settings lack.
+/// Names the edits that the node has started with, and that the log's settings lack. The networks have a check of their own.
 pub(super) fn unshared(config: &Config) -> Option<Finding> {
     let edits = config
         .logged_settings()
         .unshared(&config.shared, config.shared.revised()?.entry);
-    let keys = Vec::from_iter(edits.into_iter().map(|it| it.key)).join(", ");
+    let keys = Vec::from_iter(
+        edits
+            .into_iter()
+            .map(|it| it.key)
+            .filter(|it| !it.starts_with("network")),
+    )
+    .join(", ");
     let remedy =
         "`quorate config apply` gives them to all hosts; or undo the edit of cluster.toml, and restart the node";
     let found = format!("this node has started with other values than the log's for {keys}");

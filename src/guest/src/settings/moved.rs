@@ -113,8 +113,9 @@ impl Moves {
         Err(ConfigError::Unusable {
             file: self.path.clone(),
             what: format!("the node knows of a move to {:?}, but {why}", store.to_string()),
-            fix: "copy `store` in cluster.toml, and the secrets that it names, from a host on which `quorate db move --finish` \
-                  succeeds; then remove this directory, and restart the services",
+            fix: "if root.pub has changed since your move, put the former one back until `quorate db move --finish` has run; otherwise \
+                  copy `store` in cluster.toml and its secrets from a sound host, remove this directory, restart the services, and run \
+                  `quorate check`",
         })
     }
 

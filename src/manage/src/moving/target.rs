@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
 use std::path::{Path, PathBuf};
 
-use quorate_guest::settings::{Config, Files, MOVE_APPROVAL, Moves, Store};
+use quorate_guest::settings::{Config, Moves, Store};
 use quorate_protocol::log::Head;
 use quorate_protocol::log::moving::{FILE_PREFIX, MoveNotice};
 use quorate_store::etcd::status;
@@ -89,17 +89,27 @@ impl Target {
         let (moves, Store::Etcd(url)) = (Moves::of(config), &store) else {
             unreachable!("it is the URL of the built-in store")
         };
-        // An earlier attempt may have begun a store with its key.
-        let own = Files::read(file)?;
-        let is_same = |next: &MoveNotice| moves.believed(next, &own).is_ok_and(|it| it.id() == store.id());
-        let files = match moves.next().filter(is_same) {
-            Some(next) => next.files.into_iter().filter(|it| it.0 != MOVE_APPROVAL).collect(),
+        // An earlier attempt may have begun a store with its key, which is no secret from the node.
+        let is_same = |next: &MoveNotice| matches!(moves.store(next), Ok(Store::Etcd(it)) if it.members == url.members);
+        let files = match moves.announced().into_iter().find(is_same) {
+            Some(next) => next.files.into_iter().filter(|it| it.0 == built_in::KEY).collect(),
             None if matches!(config.cluster.store, Store::Etcd(_)) => Vec::new(),
             None => {
-                if left_over(&config.state_dir, &config.cluster.machine, None).is_some()
-                    && let Some(unfinished) = unfinished_move(file)
-                {
-                    return Err(Failure::new(Exit::Config, unfinished.found, unfinished.remedy));
+                let machine = &config.cluster.machine;
+                if let Some(former) = left_over(&config.state_dir, machine, None) {
+                    return Err(match unfinished_move(file) {
+                        Some(unfinished) => Failure::new(Exit::Config, unfinished.found, unfinished.remedy),
+                        None => Failure::new(
+                            Exit::Config,
+                            format!(
+                                "{} holds an earlier store, which the machine is not in",
+                                former.display()
+                            ),
+                            format!(
+                                "run `systemctl disable --now quorate-store@{machine}`, and move that directory away"
+                            ),
+                        ),
+                    });
                 }
                 built_in::check_first_host(config, url)?;
                 let ((name, key), _) = new_key(built_in::KEY)?;

@@ -387,7 +387,9 @@ fn of_member(it: &WholeMember, newest: u64, machine: &str) -> Finding {
         _ if state == MemberState::NotJoined => (
             state.to_string(),
             Verdict::Look,
-            format!("start {name}; if it is new, run `quorate join` there, or `quorate db move --finish` after a move"),
+            format!(
+                "start {name}; if it is new, run `quorate join` there, or `quorate db move --finish` after a move; repeat an interrupted `quorate node readdress`"
+            ),
         ),
         _ if has_moved(it) => (
             Trouble::Moved.to_string(),

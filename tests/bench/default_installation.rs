@@ -20,7 +20,7 @@ use crate::spent::nodes_s;
 use crate::throughput::{BYTES, CUBIC, SINKS, SOURCES, at, listen, pull, push};
 use crate::{Figures, apart};
 
-const BOARD: &str = "pc-x86-64";
+pub const BOARD: &str = "pc-x86-64";
 const CPUS: u8 = 2;
 const STORES: [(&str, StoreKind); 2] = [("default", StoreKind::BuiltIn), ("pc_postgres", StoreKind::Postgres)];
 /// Each has new clusters and a new QEMU.
@@ -32,14 +32,14 @@ const TRANSFERS: u16 = 2;
 const WRITTEN_MIB: u64 = 512;
 const IDLE: Duration = Duration::from_secs(20);
 
-/// The guest, booted once and saved. Its second disk is empty.
+/// The guest, booted once and saved. It has a second disk.
 pub struct Booted {
     settings: &'static str,
     _files: TempDir,
 }
 
 impl Booted {
-    /// The disk has so many MiB.
+    /// The disk is empty, and has so many MiB.
     pub fn new(disk_mib: u64) -> Booted {
         Booted::by(disk_mib, |debian, disk| debian.solo(disk, CPUS))
     }
@@ -51,16 +51,28 @@ impl Booted {
         })
     }
 
+    pub fn with_disk(disk: &Path, cpus: u8) -> Booted {
+        Booted::save(
+            debian_on(BOARD).solo(disk, cpus),
+            (disk, cpus),
+            tempfile::tempdir().unwrap(),
+        )
+    }
+
     fn by(disk_mib: u64, boot: impl FnOnce(&Debian, &Path) -> Result<Solo, DebianError>) -> Booted {
         python(); // a cluster's namespace reaches no packages
-        let (debian, files) = (debian_on(BOARD), tempfile::tempdir().unwrap());
-        let [disk, saved] = ["empty.img", "booted.quorate"].map(|name| files.path().join(name));
+        let files = tempfile::tempdir().unwrap();
+        let disk = files.path().join("empty.img");
         std::fs::File::create(&disk).unwrap().set_len(disk_mib << 20).unwrap();
-        let mut machine = boot(&debian, &disk).expect("the guest boots");
-        std::fs::write(&saved, machine.guest().save_machine().0).unwrap();
-        let guest = debian.settings(Boot::Services, Some(&saved));
-        let settings =
-            format!("cpus = {CPUS}\ncpus_max = {CPUS}\n{guest}[[guest.disk]]\nimage = {disk:?}\nraw = true\n");
+        Booted::save(boot(&debian_on(BOARD), &disk), (&disk, CPUS), files)
+    }
+
+    fn save(machine: Result<Solo, DebianError>, (disk, cpus): (&Path, u8), files: TempDir) -> Booted {
+        let saved = files.path().join("booted.quorate");
+        std::fs::write(&saved, machine.expect("the guest boots").guest().save_machine().0).unwrap();
+        let guest = debian_on(BOARD).settings(Boot::Services, Some(&saved));
+        let cpus = String::from_iter((cpus > 1).then(|| format!("cpus = {cpus}\ncpus_max = {cpus}\n")));
+        let settings = format!("{cpus}{guest}[[guest.disk]]\nimage = {disk:?}\nraw = true\n");
         Booted {
             settings: settings.leak(),
             _files: files,
@@ -89,7 +101,9 @@ pub fn start(setup: &Setup) -> Lab {
 /// A member that ends in order waits for its etcd, whose time then is ours and not noise.
 pub fn finish(lab: &Lab) {
     lab.assert_digests_equal();
-    (0..3)
+    lab.cluster
+        .running()
+        .into_iter()
         .filter_map(|host| lab.cluster.member_pid(host))
         .for_each(|pid| end(lab, pid));
 }

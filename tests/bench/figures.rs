@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `QUORATE_BENCH=echo,gaps` | runs only these of the [`GROUPS`]; the file keeps the figures of the others |
 //! | `QUORATE_BENCH=page` | measures nothing; puts the file's groups into `published.json`, and writes `docs/reference/figures.md` and the README's figures from that |
+//! | `QUORATE_BENCH_ONLY=redis,one_node` | runs only these loads and sides of a group `serving*`, once, and records nothing |
 //! | `QUORATE_BASELINE=PATH` | names the build that `baseline`, `baseline_pc` and `baseline_image` compare with |
 //! | `QUORATE_BENCH_RAN_S=600` | lets the guest run for ten minutes before a node has to come back (`rejoin_s`) |
 //! | `QUORATE_BENCH_BUSY_S=3600` | lets `busy` watch for an hour |
@@ -49,6 +50,7 @@ mod release;
 mod results;
 mod screen;
 mod services;
+mod serving;
 mod setups;
 mod shell;
 mod sizes;
@@ -89,6 +91,10 @@ type Group = fn(&mut Figures);
 const GROUPS: &[(&str, Group)] = &[
     ("default", default_installation::measure),
     ("default_failover", default_installation::measure_failover),
+    ("serving", serving::measure),
+    ("serving_release", serving::measure_beside_release),
+    ("serving_held_out", serving::measure_held_out),
+    ("serving_smp", serving::measure_smp),
     ("gray", gray::measure),
     ("gray_silence", gray::measure_silences),
     ("gray_moves", gray::measure_moves),

@@ -49,13 +49,17 @@ fn ours_s() -> f64 {
 /// Seconds a process used, all threads: itself in user and system mode, then its children that ended and were waited
 /// for (proc(5), fields 14 to 17 of stat).
 pub fn process_times(pid: &str) -> [f64; 4] {
-    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).expect("the process runs");
+    times_if_running(pid).expect("the process runs")
+}
+
+pub fn times_if_running(pid: &str) -> Option<[f64; 4]> {
+    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     let fields = stat.rsplit(')').next().expect("rsplit gives at least one");
     let mut fields = fields.split_whitespace().skip(11);
-    [(); 4].map(|()| {
+    Some([(); 4].map(|()| {
         let ticks = fields.next().and_then(|field| field.parse::<f64>().ok());
         ticks.expect("proc(5)") / ticks_per_s()
-    })
+    }))
 }
 
 /// Processor seconds of all threads of a process; `None`: it has ended.

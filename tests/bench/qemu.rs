@@ -60,6 +60,10 @@ pub const PC_V3: Model = Model {
 };
 const TIMEOUT: Duration = Duration::from_secs(600);
 
+fn tap() -> String {
+    format!("tap,ifname={TAP},script=no,downscript=no")
+}
+
 /// A running QEMU; killed when dropped.
 pub struct Qemu {
     process: Child,
@@ -70,11 +74,16 @@ pub struct Qemu {
 impl Qemu {
     /// Switch the guest on in node `index`'s namespace, with that node's TAP. What it writes to its disk is forgotten.
     pub fn start(model: Model, parts: &Parts, index: usize, icount: bool) -> Qemu {
-        let mut command = Qemu::command(model, parts, &format!("tap,ifname={TAP},script=no,downscript=no"), None);
+        let mut command = Qemu::command(model, parts, &tap(), None);
         if icount {
             command.args(["-icount", "shift=auto"]);
         }
         Qemu::of(spawn(&node(index), &mut command).expect("QEMU can be started"))
+    }
+
+    /// The same on the first node, with a second disk.
+    pub fn with_disk(model: Model, parts: &Parts, disk: &Path) -> Qemu {
+        Qemu::of(spawn(&node(0), &mut Qemu::command(model, parts, &tap(), Some(disk))).expect("QEMU can be started"))
     }
 
     /// Debian with a second disk and root's shell. Its network is QEMU's DHCP server, and nothing else.

@@ -26,11 +26,10 @@ pub const GUEST: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 2);
 const GATEWAY: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 1);
 
 /// A DHCP server that gives the guest its address.
-const DHCP: [&str; 7] = [
+const DHCP: [&str; 6] = [
     "--keep-in-foreground",
     "--conf-file=/dev/null",
     "--port=0",
-    "--interface=vm0",
     "--bind-interfaces",
     "--leasefile-ro",
     "--dhcp-range=10.77.0.2,10.77.0.2",
@@ -132,8 +131,7 @@ pub fn beside_qemu_with<T>(model: Model, parts: &Parts, measure: impl FnOnce() -
     let (via, gateway) = (uplink_address(0).to_string(), format!("{GATEWAY}/24"));
     ip("router", &["route", "add", &format!("{GUEST}/32"), "via", &via]);
     ip(&node(0), &["addr", "add", &gateway, "dev", TAP]);
-    let dhcp = spawn(&node(0), Command::new("/usr/sbin/dnsmasq").args(DHCP));
-    let _dhcp = Stopped(dhcp.expect("dnsmasq is installed"));
+    let _dhcp = serve_dhcp(TAP);
     let mut qemu = Qemu::start(model, parts, 0, false);
     qemu.terminal.wait("quorate: boot complete");
     let reached = inside("client", || std::net::TcpStream::connect((GUEST, 389)));
@@ -141,8 +139,16 @@ pub fn beside_qemu_with<T>(model: Model, parts: &Parts, measure: impl FnOnce() -
     measure()
 }
 
+pub fn serve_dhcp(nic: &str) -> Stopped {
+    let dhcp = spawn(
+        &node(0),
+        Command::new("/usr/sbin/dnsmasq").args(DHCP).args(["--interface", nic]),
+    );
+    Stopped(dhcp.expect("dnsmasq is installed"))
+}
+
 /// A process that is killed when dropped.
-struct Stopped(Child);
+pub struct Stopped(pub Child);
 
 impl Drop for Stopped {
     fn drop(&mut self) {

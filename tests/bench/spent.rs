@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use harness::lab::Lab;
 
-use crate::noise::process_times;
+use crate::noise::{process_times, times_if_running};
 use crate::sizes::peak_mb_of;
 
 /// The threads that run the guest's vCPUs.
@@ -16,13 +16,16 @@ const EXECUTORS: [&str; 2] = ["executor\n", "processor\n"];
 #[derive(Debug, Default, Clone, Copy)]
 pub struct Spent {
     pub executor_s: f64,
+    pub member_s: f64,
+    pub etcd_s: f64,
     pub all_s: f64,
     pub written_bytes: f64,
 }
 
 fn threads(pid: u32) -> impl Iterator<Item = PathBuf> {
     fs::read_dir(format!("/proc/{pid}/task"))
-        .unwrap()
+        .into_iter()
+        .flatten()
         .flatten()
         .map(|it| it.path())
 }
@@ -75,7 +78,35 @@ impl Spent {
             }
             spent.written_bytes += written_bytes(pid) / hosts.len() as f64;
         }
+        for member in hosts.iter().filter_map(|host| lab.cluster.member_pid(*host)) {
+            for pid in with_children(member) {
+                *(if pid == member {
+                    &mut spent.member_s
+                } else {
+                    &mut spent.etcd_s
+                }) += seconds(&pid.to_string());
+            }
+        }
         spent
+    }
+
+    /// The processor time of another program and of its children, also of those that have ended.
+    pub fn by_tree(pid: u32) -> Spent {
+        // A child's time moves to its parent when it ends.
+        loop {
+            let tree = with_children(pid);
+            let all_s = tree
+                .iter()
+                .filter_map(|it| times_if_running(&it.to_string()))
+                .flatten()
+                .sum();
+            if tree == with_children(pid) {
+                return Spent {
+                    all_s,
+                    ..Spent::default()
+                };
+            }
+        }
     }
 
     pub fn outside_over_executor(&self) -> f64 {
@@ -89,6 +120,8 @@ impl Sub for Spent {
     fn sub(self, before: Spent) -> Spent {
         Spent {
             executor_s: self.executor_s - before.executor_s,
+            member_s: self.member_s - before.member_s,
+            etcd_s: self.etcd_s - before.etcd_s,
             all_s: self.all_s - before.all_s,
             written_bytes: self.written_bytes - before.written_bytes,
         }

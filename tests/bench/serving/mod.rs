@@ -1,0 +1,172 @@
+//! What a client gets from real servers: on the default installation, and on the [`Side`]s that it is compared with.
+
+mod router;
+mod sides;
+
+use std::time::Duration;
+
+use crate::spent::Spent;
+use crate::{Figures, apart};
+use sides::{Guests, Running, Side};
+
+const ROUNDS: usize = 3;
+const MANY: u32 = 32;
+/// With one connection, and with many: how long the guest translates its code and fills its caches, and how long it is then measured.
+/// Release 0.3.0 makes a checkpoint every ten seconds.
+const TIMES_S: [[u64; 2]; 2] = [[1, 3], [3, 10]];
+
+#[derive(Clone, Copy)]
+enum Work {
+    /// A server of `tests/guests/debian/serving`, and its port. The load has its name from `clients.py`.
+    Server(&'static str, u16),
+    /// The kernel routes IP packets of so many bytes.
+    Router(usize),
+}
+
+type Load = (&'static str, Work);
+
+const LOADS: [Load; 7] = [
+    ("pgbench", Work::Server("postgresql", 5432)),
+    ("redis", Work::Server("redis", 6379)),
+    ("nginx", Work::Server("nginx", 443)),
+    ("samba_in", Work::Server("samba", 445)),
+    ("samba_out", Work::Server("samba", 445)),
+    ("route_small", Work::Router(64)),
+    ("route_large", Work::Router(1500)),
+];
+/// Never profile these, and never judge a change by them: they show whether the gains of the others carry over.
+const HELD_OUT: [Load; 2] = [
+    ("mariadb", Work::Server("mariadb", 3306)),
+    ("bind", Work::Server("bind", 53)),
+];
+
+/// What a client has seen.
+struct Served {
+    requests: f64,
+    per_s: f64,
+    p99_ms: f64,
+}
+
+/// The name of a ratio, the figure, and the two sides.
+type Ratio = (&'static str, &'static str, [Side; 2]);
+
+const OVER_HOST: Ratio = ("over_host", "per_s", [Side::Installed, Side::Host]);
+const OVER_QEMU: Ratio = ("over_qemu", "per_s", [Side::OneNode, Side::Qemu]);
+const OVER_RELEASE: Ratio = ("cpu_over_release", "cpu_us", [Side::Installed, Side::Release]);
+const SECOND_VCPU: Ratio = ("speedup", "per_s", [Side::TwoVcpus, Side::OneNode]);
+
+pub fn measure(figures: &mut Figures) {
+    compare(figures, "serving", &LOADS, &[MANY, 1], &[OVER_HOST, OVER_QEMU]);
+}
+
+pub fn measure_beside_release(figures: &mut Figures) {
+    compare(figures, "serving_release", &LOADS, &[MANY], &[OVER_RELEASE]);
+}
+
+pub fn measure_held_out(figures: &mut Figures) {
+    compare(
+        figures,
+        "serving_held_out",
+        &HELD_OUT,
+        &[MANY],
+        &[OVER_QEMU, OVER_RELEASE],
+    );
+}
+
+pub fn measure_smp(figures: &mut Figures) {
+    compare(figures, "serving_smp", &LOADS, &[MANY], &[SECOND_VCPU]);
+}
+
+fn compare(figures: &mut Figures, group: &str, loads: &[Load], connections: &[u32], ratios: &[Ratio]) {
+    // A part of a group is for profiling, and gives no figures.
+    let only = std::env::var("QUORATE_BENCH_ONLY").unwrap_or_default();
+    let is_wanted = |name: &str| only.is_empty() || only.split(',').any(|it| it == name);
+    let sides = Vec::from_iter(ratios.iter().flat_map(|it| it.2).filter(|it| is_wanted(it.name())));
+    let loads = Vec::from_iter(loads.iter().copied().filter(|it| is_wanted(it.0)));
+    assert!(
+        !sides.is_empty() && !loads.is_empty(),
+        "QUORATE_BENCH_ONLY must name a side and a load of {group}"
+    );
+    let guests = Guests::new(&sides);
+    let is_bridged = |load: &Load| matches!(load.1, Work::Router(_));
+    let measure = |round: &mut Figures| {
+        for loads in loads.chunk_by(|one, other| is_bridged(one) == is_bridged(other)) {
+            for side in &sides {
+                apart(|| {
+                    let mut running = guests.start(*side, is_bridged(&loads[0]));
+                    for load in loads {
+                        let prefix = format!("{group}_{}_{}", load.0, side.name());
+                        serve(round, &prefix, &mut running, *load, connections);
+                    }
+                    running.finish();
+                });
+            }
+        }
+    };
+    if !only.is_empty() {
+        return measure(&mut Figures::default());
+    }
+    figures.medians(group, ROUNDS, |round| {
+        measure(round);
+        for (name, figure, sides) in ratios {
+            let ratios = Vec::from_iter(loads.iter().map(|(load, _)| {
+                let [own, other] = sides.map(|it| {
+                    round
+                        .get(&format!("{group}_{load}_{}_{MANY}_{figure}", it.name()))
+                        .unwrap()
+                });
+                round.add(&format!("{group}_{load}_{name}"), own / other);
+                own / other
+            }));
+            round.add(
+                &format!("{group}_{name}"),
+                ratios.iter().product::<f64>().powf(1.0 / ratios.len() as f64),
+            );
+            round.add(
+                &format!("{group}_{name}_min"),
+                ratios.into_iter().fold(f64::MAX, f64::min),
+            );
+        }
+    });
+}
+
+fn serve(round: &mut Figures, prefix: &str, running: &mut Running, (name, work): Load, connections: &[u32]) {
+    match work {
+        Work::Server(server, port) => running.start_server(server, port),
+        Work::Router(_) => router::connect(running),
+    }
+    let ask = |count: u32, time: Duration, expected_per_s: f64| match work {
+        Work::Server(..) => running.client(name, count, time, expected_per_s),
+        Work::Router(bytes) => router::send(bytes, count, time),
+    };
+    for &count in connections {
+        let [settle, time] = TIMES_S[usize::from(count == MANY)].map(Duration::from_secs);
+        let settled = ask(count, settle, 0.0);
+        println!("  {prefix}_{count} begins");
+        let before = running.spent();
+        let served = ask(count, time, settled.per_s);
+        let Spent {
+            all_s,
+            executor_s,
+            member_s,
+            etcd_s,
+            ..
+        } = running.spent() - before;
+        let mut add = |key: &str, value: f64| round.add(&format!("{prefix}_{count}_{key}"), value);
+        add("per_s", served.per_s);
+        add("p99_ms", served.p99_ms);
+        let node_s = all_s - executor_s - member_s - etcd_s;
+        let parts = [
+            ("guest", executor_s),
+            ("node", node_s),
+            ("member", member_s),
+            ("etcd", etcd_s),
+        ];
+        // The host routes in the time of the sender.
+        let all = (all_s > 0.0).then_some(("cpu", all_s));
+        for (part, seconds) in all.into_iter().chain(parts.into_iter().filter(|_| executor_s > 0.0)) {
+            add(&format!("{part}_us"), seconds * 1e6 / served.requests);
+        }
+    }
+    running.stop_server();
+}

@@ -1,0 +1,233 @@
+//! Where a server runs. The client is on the same switch, and the programs and their data are the same everywhere.
+
+use std::net::{Ipv4Addr, TcpStream};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use harness::lab::guests::built_with;
+use harness::lab::{Lab, Setup, StoreKind, TIMEOUT, debian_on};
+use harness::shell::{printed, sh};
+use quorate::demo::debian::Boot;
+use quorate::demo::ssh;
+use quorate::demo::topology::switch::{self, Attachment, BRIDGE, CLIENT_NIC, FLOATING};
+use quorate::demo::topology::{inside, isolate, node, spawn};
+use tempfile::TempDir;
+
+use super::Served;
+use crate::default_installation::{BOARD, Booted, finish, start};
+use crate::qemu::{PC_V3, Qemu};
+use crate::services::{GUEST, Stopped, serve_dhcp};
+use crate::spent::Spent;
+
+const RELEASE: &str = "a07745f";
+
+#[derive(Clone, Copy, PartialEq)]
+pub enum Side {
+    Host,
+    Qemu,
+    /// Three hosts, the built-in store, and a PC with one vCPU.
+    Installed,
+    /// The same with the program of [`RELEASE`].
+    Release,
+    OneNode,
+    /// On one node.
+    TwoVcpus,
+}
+
+impl Side {
+    pub fn name(self) -> &'static str {
+        ["host", "qemu", "installed", "release", "one_node", "two_vcpus"][self as usize]
+    }
+}
+
+/// What the sides need, and cannot build in their namespaces.
+pub struct Guests {
+    programs: PathBuf,
+    release: Option<PathBuf>,
+    /// With one vCPU, and with two.
+    booted: [Option<Booted>; 2],
+}
+
+enum Machine {
+    /// It has a copy of the data.
+    Host(TempDir, Option<Stopped>),
+    Qemu(Box<Qemu>),
+    Cluster(Box<Lab>),
+}
+
+pub struct Running {
+    machine: Machine,
+    address: Ipv4Addr,
+    work: PathBuf,
+}
+
+impl Guests {
+    pub fn new(sides: &[Side]) -> Guests {
+        let programs = built_with("tests/guests/debian/serving", &[]);
+        let has = |wanted: &[Side]| sides.iter().any(|it| wanted.contains(it));
+        let booted = |cpus: u8| Booted::with_disk(&programs.join("disk.img"), cpus);
+        Guests {
+            release: has(&[Side::Release]).then(|| built_with("tests/released/program", &[RELEASE])),
+            booted: [
+                has(&[Side::Installed, Side::Release, Side::OneNode]).then(|| booted(1)),
+                has(&[Side::TwoVcpus]).then(|| booted(2)),
+            ],
+            programs,
+        }
+    }
+
+    pub fn start(&self, side: Side, is_bridged: bool) -> Running {
+        let (machine, address) = match side {
+            Side::Host => (host(&self.programs), GUEST),
+            Side::Qemu => (qemu(&self.programs), GUEST),
+            _ => (
+                Machine::Cluster(self.cluster(side, is_bridged).into()),
+                if is_bridged { GUEST } else { FLOATING },
+            ),
+        };
+        sh(&format!("ip -n client addr add 10.77.0.9/24 dev {CLIENT_NIC}"));
+        let running = Running {
+            machine,
+            address,
+            work: self.programs.join("root/work"),
+        };
+        if side != Side::Host {
+            running.wait_for_port(22);
+            running.run("mount /dev/vdb /mnt");
+        }
+        running
+    }
+
+    fn cluster(&self, side: Side, is_bridged: bool) -> Lab {
+        let booted = self.booted[usize::from(side == Side::TwoVcpus)].as_ref().unwrap();
+        let setup = Setup {
+            nodes: if [Side::Installed, Side::Release].contains(&side) {
+                3
+            } else {
+                1
+            },
+            program: self.release.clone().filter(|_| side == Side::Release),
+            ..booted.setup(StoreKind::BuiltIn)
+        };
+        if !is_bridged {
+            return start(&setup);
+        }
+        let bridged = Setup {
+            switch: Some(Attachment::Bridge),
+            mode: "l2",
+            egress: "leader",
+            network_extra: "bridge = 'br0'\n",
+            ..setup
+        };
+        let lab = Lab::start_nodes(&bridged).expect("the benchmarks need root and etcd");
+        lab.cluster.wait_ready(TIMEOUT).unwrap();
+        lab.wait_for_checkpoint();
+        lab
+    }
+}
+
+fn one_host(address: &str) {
+    isolate()
+        .and_then(|()| switch::build(1, Attachment::BridgeWithTap))
+        .expect("the benchmarks need root");
+    sh(&format!("ip -n {} addr add {address}/24 dev {BRIDGE}", node(0)));
+}
+
+fn host(programs: &Path) -> Machine {
+    one_host(&GUEST.to_string());
+    let data = tempfile::tempdir().unwrap();
+    sh(&format!(
+        "cp -aT {:?} {1:?}; sync -f {1:?}",
+        programs.join("root/srv"),
+        data.path()
+    ));
+    Machine::Host(data, None)
+}
+
+fn qemu(programs: &Path) -> Machine {
+    let parts = debian_on(BOARD).parts(Boot::Services);
+    one_host("10.77.0.1");
+    let _dhcp = serve_dhcp(BRIDGE);
+    let mut qemu = Qemu::with_disk(PC_V3, &parts, &programs.join("disk.img"));
+    qemu.terminal.wait("quorate: boot complete");
+    Machine::Qemu(qemu.into())
+}
+
+impl Running {
+    /// Runs a shell's `lines` beside the server.
+    pub fn run(&self, lines: &str) {
+        match self.machine {
+            Machine::Host(..) => inside(&node(0), || sh(lines)),
+            _ => drop(ssh::run_at(self.address, &debian_on(BOARD).ssh_key(), lines).expect("the guest takes commands")),
+        }
+    }
+
+    fn wait_for_port(&self, port: u16) {
+        let (begun, address) = (Instant::now(), (self.address, port).into());
+        while inside("client", || TcpStream::connect_timeout(&address, TIMEOUT)).is_err() {
+            assert!(begun.elapsed() < TIMEOUT, "nothing listens at port {port}");
+            std::thread::sleep(Duration::from_millis(100));
+        }
+    }
+
+    pub fn start_server(&mut self, name: &str, port: u16) {
+        if let Machine::Host(data, server) = &mut self.machine {
+            let mut command = Command::new(&self.work);
+            command
+                .arg(name)
+                .env("DATA", data.path())
+                .stdin(Stdio::null())
+                .stdout(Stdio::null())
+                .stderr(Stdio::null());
+            *server = Some(Stopped(spawn(&node(0), &mut command).unwrap()));
+        } else {
+            self.run(&format!(
+                "/mnt/work {name} >/tmp/server.log 2>&1 </dev/null & echo $! >/tmp/server"
+            ));
+        }
+        self.wait_for_port(port);
+    }
+
+    /// What it has written is no part of the next one's work.
+    pub fn stop_server(&mut self) {
+        match &mut self.machine {
+            Machine::Host(_, server) => *server = None,
+            _ => self.run("[ ! -e /tmp/server ] || kill -9 $(cat /tmp/server); rm -f /tmp/server; sync"),
+        }
+    }
+
+    pub fn client(&self, load: &str, connections: u32, time: Duration, expected_per_s: f64) -> Served {
+        let (script, work, address) = (
+            harness::source("tests/bench/serving/clients.py"),
+            &self.work,
+            self.address,
+        );
+        let line = format!(
+            "python3 {script:?} {work:?} {load} {address} {connections} {} {expected_per_s:.0}",
+            time.as_secs()
+        );
+        let said = inside("client", || printed(&line));
+        let numbers = Vec::from_iter(said.split_whitespace().map(|it| it.parse().unwrap()));
+        let [requests, per_s, p99_ms] = numbers.try_into().unwrap();
+        Served {
+            requests,
+            per_s,
+            p99_ms,
+        }
+    }
+
+    pub fn spent(&self) -> Spent {
+        match &self.machine {
+            Machine::Host(_, server) => server.as_ref().map_or(Spent::default(), |it| Spent::by_tree(it.0.id())),
+            Machine::Qemu(qemu) => Spent::by_tree(qemu.pid()),
+            Machine::Cluster(lab) => Spent::by(lab),
+        }
+    }
+
+    pub fn finish(self) {
+        if let Machine::Cluster(lab) = &self.machine {
+            finish(lab);
+        }
+    }
+}

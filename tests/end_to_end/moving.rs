@@ -29,6 +29,24 @@ impl Drop for Member {
     }
 }
 
+/// An attempt on one host gets as far as its member. Another host must not begin a second store beside that.
+fn move_to_built_in(lab: &Lab) -> Vec<Member> {
+    let hurried = ["db", "move", "built-in", "--timeout", "3"];
+    lab.fails(0, &hurried, 75, "member of the new store does not answer");
+    let mut members = vec![Member::start(lab, 0)];
+    lab.wait("the member", || {
+        lab.cluster.node_directory(0).join("test.store").exists()
+    });
+    lab.fails(1, &hurried, 75, "has started a member of the new store on node0");
+    assert!(!lab.cluster.node_directory(1).join("test.found").exists());
+    assert!(lab.prints(0, &hurried[..3]).contains("on one host alone"));
+    for index in 0..3 {
+        lab.prints(index, &["db", "move", "--finish"]);
+        members.extend((index > 0).then(|| Member::start(lab, index)));
+    }
+    members
+}
+
 fn wait_until_in(lab: &Lab, store: &str, conversation: &Conversation) {
     let is_there = |index| lab.cluster.status(index).is_some_and(|it| it.store.starts_with(store));
     lab.wait(store, || lab.cluster.running().into_iter().all(is_there));
@@ -86,17 +104,7 @@ fn moves_through_all_stores(cluster_extra: &'static str) {
     lab.fails(0, &["invite", "node1"], 78, "quorate db move --finish");
     lab.prints(2, &["log", "verify"]);
 
-    let members = std::thread::scope(|scope| {
-        let moved = scope.spawn(|| lab.prints(0, &["db", "move", "built-in"]));
-        lab.wait("the key", || lab.cluster.node_directory(0).join("test.found").exists());
-        let mut members = vec![Member::start(&lab, 0)];
-        assert!(moved.join().unwrap().contains("on this host alone"));
-        for index in 0..3 {
-            lab.prints(index, &["db", "move", "--finish"]);
-            members.extend((index > 0).then(|| Member::start(&lab, index)));
-        }
-        members
-    });
+    let members = move_to_built_in(&lab);
     drop(postgres);
     wait_until_in(&lab, "etcd:", &conversation);
     lab.wait("all members", || {

@@ -47,7 +47,11 @@ pub(super) fn run(it: &MoveArgs, file: &Path, config: &Config) -> Result<(), Fai
                 changed: true, text, ..
             } => print(text.as_bytes()),
             Finished { store, text, .. } => {
-                print(format!("the settings name {store}, and this node knows of no later move\n{text}").as_bytes())
+                let hint = "if it was down during one, start it, wait until it is ready, and run this command again";
+                print(
+                    format!("the settings name {store}, and this node knows of no later move;\n{hint}\n{text}")
+                        .as_bytes(),
+                )
             }
         };
     };
@@ -80,7 +84,7 @@ fn show(Moved { store, entry, absent }: &Moved, file: &Path, config: &Config, ar
         );
     }
     if store.starts_with(store::etcd::url::SCHEME) && config.cluster.current_nodes().count() > 1 {
-        text += "until the next step, the store is on this host alone\n";
+        text += "until the next step, the store may be on one host alone, which `quorate status` names\n";
     }
     text += "now run `quorate db move --finish` on each node's host, one after the other\n";
     for witness in config.cluster.witnesses() {

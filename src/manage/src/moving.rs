@@ -221,7 +221,7 @@ impl<'a> Present<'a> {
             sleep(LOOK_EVERY).await;
         }
         let store = moves.believed(notice, &Files::read(file)?)?;
-        target::found(file, self.config, &store).await?;
+        target::found(file, self.config, &store, self.arguments.time_limit).await?;
         Ok(store)
     }
 }

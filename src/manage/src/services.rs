@@ -80,7 +80,7 @@ pub fn restart(site: &Site, services: &[Service]) -> Result<(), Failure> {
         control(&["start"], &site.machine, &[MEMBER])?;
     }
     step(format!(
-        "restarting {}\n",
+        "restarting {}, which takes some seconds\n",
         names(&|it| format!("{}@{}", it.0, site.machine))
     ))
 }

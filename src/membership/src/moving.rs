@@ -212,3 +212,69 @@ pub async fn revoke<E>(
     }
     Ok(!before.serves() && !watch().await?.serves())
 }
+
+/// The steps before a built-in target has begun.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Founding {
+    /// Start this host's member, without an order.
+    StartMember,
+    /// Ask the members again.
+    Wait,
+    /// Order this host's member to begin the store.
+    Order,
+}
+
+/// Keeps commands on two hosts from beginning two stores, of which the empty one could outrank the other.
+///
+/// A command gives the order only if it finds no other member after its own has answered. So of two, at least one finds the other.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Founder {
+    has_started: bool,
+    has_answered: bool,
+}
+
+impl Founder {
+    /// Decides by whether its `own` member and any `other` have just answered.
+    pub fn next(&mut self, own: bool, other: bool) -> Founding {
+        let had_answered = std::mem::replace(&mut self.has_answered, own);
+        match (own, other) {
+            (true, false) if had_answered => Founding::Order,
+            (false, false) if !std::mem::replace(&mut self.has_started, true) => Founding::StartMember,
+            _ => Founding::Wait,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A command asks the other member before its own. The first host's is interrupted at each step, and repeated.
+    #[test]
+    fn of_two_commands_at_most_one_gives_the_order() {
+        const STEPS: u32 = 14;
+        for (schedule, interrupted) in (0..1_usize << STEPS).flat_map(|it| (0..STEPS).map(move |step| (it, step))) {
+            let (mut commands, mut runs, mut orders) = ([(Founder::default(), None); 2], [false; 2], [false; 2]);
+            let mut starts = [false; 2];
+            for step in 0..STEPS {
+                let host = schedule >> step & 1;
+                if step == interrupted {
+                    commands[0] = Default::default();
+                }
+                let (founder, other) = &mut commands[host];
+                let Some(seen) = other.take() else {
+                    *other = Some(runs[1 - host]);
+                    continue;
+                };
+                runs[host] = starts[host];
+                let next = founder.next(runs[host], seen);
+                starts[host] |= next == Founding::StartMember;
+                orders[host] |= next == Founding::Order;
+            }
+            assert!(
+                orders != [true; 2] && (schedule > 0 || orders[0]),
+                "{schedule:b}, {interrupted}"
+            );
+        }
+    }
+}

@@ -48,7 +48,7 @@ pub fn url(nodes: &[(String, SocketAddr)], witness: Option<&(String, SocketAddr)
 }
 
 /// Refuses if this host cannot run the member called `name`, if `url` has one. Returns whether it has.
-pub(super) fn check_host(url: &Url, name: &str) -> Result<bool, Failure> {
+pub(crate) fn check_host(url: &Url, name: &str) -> Result<bool, Failure> {
     let Some(member) = url.position(name).map(|at| &url.members[at]) else {
         return Ok(false);
     };
@@ -57,7 +57,7 @@ pub(super) fn check_host(url: &Url, name: &str) -> Result<bool, Failure> {
     for address in [member.address, member.raft(), member.service()] {
         if TcpListener::bind(address).is_err_and(|error| error.kind() == std::io::ErrorKind::AddrInUse) {
             let what = format!("the store needs port {} of this host, which is in use", address.port());
-            let fix = "free it; or give the nodes another port with --node: the store's are 100, 200 and 300 above it";
+            let fix = "free it; or give the nodes another port (`init --node`, or `node readdress`): the store's are 100, 200 and 300 above it";
             return Err(Failure::new(Exit::Usage, what, fix));
         }
     }

@@ -61,6 +61,12 @@ pub struct Finished {
 pub fn finish(file: &Path) -> Result<Finished, Failure> {
     let Settings { in_force, pending } = Settings::load(file)?;
     let _lock = crate::recover::lock(&in_force)?.ok_or(MoveError::Contended)?;
+    if let Store::Etcd(url) = &in_force.cluster.store
+        && left_over(&in_force.state_dir, &in_force.cluster.machine, None).is_none()
+        && quorate_store::member::program().is_ok()
+    {
+        built_in::check_host(url, &in_force.node)?;
+    }
     let mut notice = pending
         .former_store
         .map(|it| Moves::of(&in_force).in_force(&it))

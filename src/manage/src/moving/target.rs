@@ -5,14 +5,18 @@ use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use quorate_guest::settings::{Config, Moves, Store};
+use quorate_membership::moving::{Founder, Founding};
 use quorate_protocol::log::Head;
 use quorate_protocol::log::moving::{FILE_PREFIX, MoveNotice};
-use quorate_store::etcd::status;
+use quorate_store::etcd::status::{self, MemberState};
 use quorate_store::member::{found_file, left_over};
 use quorate_store::postgres::url;
+use tokio::time::sleep;
 
+use super::LOOK_EVERY;
 use crate::in_force::unfinished_move;
 use crate::init::{built_in, new_key};
 use crate::install::write_state;
@@ -157,17 +161,46 @@ pub(super) fn create_file(path: &Path, config: &Config) -> Result<(), Failure> {
     }
 }
 
-/// Has this host's member begin `store`, unless an earlier attempt has begun it on any host. `file`: this node's settings.
-pub(super) async fn found(file: &Path, config: &Config, store: &Store) -> Result<(), Failure> {
-    let machine = &config.cluster.machine;
-    let members = status::members(&store.url(), machine).await?;
-    if members.iter().any(|member| member.generation > 0) {
-        return Ok(());
+/// Has this host's member begin `store`, unless an attempt on any host begins it. `file`: this node's settings.
+pub(super) async fn found(file: &Path, config: &Config, store: &Store, time_limit: Duration) -> Result<(), Failure> {
+    let (machine, begun, mut founder) = (&config.cluster.machine, Instant::now(), Founder::default());
+    loop {
+        let mut members = status::members(&store.url(), machine).await?;
+        if members.iter().any(|member| member.generation > 0) {
+            return Ok(());
+        }
+        members.retain(|it| ![MemberState::Unreachable, MemberState::NotJoined].contains(&it.state));
+        let other = members.iter().map(|it| &it.member).find(|name| **name != config.node);
+        match founder.next(members.iter().any(|it| it.member == config.node), other.is_some()) {
+            Founding::StartMember => note(start_services(machine, &[MEMBER], !is_packaged(file))?.trim_end()),
+            Founding::Order => {
+                let found = found_file(&config.state_dir, machine);
+                if !found.exists() {
+                    write_state(&found, &[])?;
+                }
+                return Ok(());
+            }
+            Founding::Wait if begun.elapsed() < time_limit => sleep(LOOK_EVERY).await,
+            Founding::Wait => return Err(not_founded(machine, other)),
+        }
     }
-    let found = found_file(&config.state_dir, machine);
-    if !found.exists() {
-        write_state(&found, &[])?;
-    }
-    note(start_services(machine, &[MEMBER], !is_packaged(file))?.trim_end());
-    Ok(())
+}
+
+fn not_founded(machine: &str, other: Option<&String>) -> Failure {
+    let unit = format!("quorate-store@{machine}");
+    let (what, fix) = match other {
+        Some(host) => (
+            format!("another attempt has started a member of the new store on {host}, and has not begun the store"),
+            format!("run `systemctl stop {unit}` on {host}"),
+        ),
+        None => (
+            "this host's member of the new store does not answer".to_owned(),
+            format!("run `systemctl stop {unit}` here, see `journalctl -u {unit}`"),
+        ),
+    };
+    Failure::new(
+        Exit::Temporary,
+        what,
+        format!("the machine stays where it is; {fix}, and run the command again on one host"),
+    )
 }

@@ -126,8 +126,28 @@ static void reserved(void)
     write_msr(0xc0000080, 0xd01);
 }
 
+// "mov $number, %bl; ret" has its number in a second page. It is reached by a jump that gets chained, and by a call.
+static void second_pages(void)
+{
+    volatile u8 *const first = (u8 *)FREE;
+    if (first[4095] == 0) {
+        *(volatile u16 *)(first + 4000) = 0xeb | 93 << 8;
+        first[4095] = 0xb3;
+        for (int number = 1; number <= 2; number++) *(volatile u16 *)(first + number * 4096) = 0xc300 | number;
+        map(1, FREE | OPEN);
+    }
+    for (int number = 1; number <= 2; number++) {
+        map(2, (FREE + number * 4096) | OPEN);
+        for (int round = 0; round < 6; round++) {
+            CHECK(TRY("call *%%rax", PAGED + 4096 + (round & 1 ? 4095 : 4000), 0) == NONE && result == (u64)number);
+        }
+    }
+    map(2, 0);
+    CHECK(TRY("call *%%rax", PAGED + 4096 + 4000, 0) == PF && fault.rip == PAGED + 4096 + 4095);
+}
+
 int main(void)
 {
-    static void (*const groups[])(void) = {reads, stores, devices, fetches, shares, reserved};
+    static void (*const groups[])(void) = {reads, stores, devices, fetches, shares, reserved, second_pages};
     repeat(groups[seed]);
 }

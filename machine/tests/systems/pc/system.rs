@@ -84,7 +84,8 @@ groups! {
         2 a_device_clears_an_accessed_bit,
         3 fetches_set_accessed_bits,
         4 shared_tables_get_accessed_bits,
-        5 reserved_bits_of_page_tables_fault;
+        5 reserved_bits_of_page_tables_fault,
+        6 an_instruction_on_two_pages_follows_the_mapping_of_the_second;
     "system_code":
         0 code_knows_each_of_its_addresses,
         1 jumps_follow_the_mapping_of_their_target,

@@ -9,8 +9,13 @@ enum {
     LARGE_SET_BITS = 12,
     /* Neighbouring pages have neighbouring sets. This scatters those that are a whole table apart. */
     SET_STRIDE = 0x9e37,
-    /* Direct blocks find so many pages here before they have one put into the first level. */
-    HITS_PER_REFILL = 15,
+    /*
+     * Direct blocks find so many pages here before they have one put into the first level. A page that they have just found counts
+     * more: the copy of any other would most likely be gone before its next use.
+     */
+    HITS_PER_REFILL = 127,
+    REPEATED_HIT = 8,
+    RECENT_PAGES = 256,
     /* X86SecondTlb.plain begins with so many pages that never are. */
     UNKNOWN_PAGES = 1 << (LARGE_PAGE_BITS - 12),
     RAM_PAGES_MAX = 1 << 25,
@@ -31,6 +36,7 @@ typedef struct X86SecondTlb {
     uint64_t stamps[NB_MMU_MODES][2]; /* by the half of the address space */
     uint64_t flushes;
     int32_t hits_left;
+    uint32_t recent[RECENT_PAGES]; /* by the lowest byte of their numbers */
     uint32_t plain_end; /* of those that are not 0 */
     /* By pages of RAM: PAGE_READ and PAGE_WRITE, if it is known that such an access needs no help. */
     uint8_t plain[UNKNOWN_PAGES + RAM_PAGES_MAX];

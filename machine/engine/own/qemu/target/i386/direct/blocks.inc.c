@@ -60,7 +60,8 @@ static void emit_goto(Block *b, int way, int64_t target)
 {
     if (!is_in_page(target)) {
         emit_offset(b, WIDE, T, &(Access){ PAGE, NONE }, target & TARGET_PAGE_MASK);
-        emit_page_check(b, b->unchained[way]);
+        store(b, FRAME(page), T);
+        emit_page_check(b, 0, b->unchained[way]);
     }
     emit_chain(b, X_JMP, way, target);
 }
@@ -84,6 +85,9 @@ static bool is_indirect(const Insn *insn)
 
 static void emit_end(Block *b, const Insn *last)
 {
+    if (last->kind == CALL) {
+        prefetch_return(b, b->ram + last->next);
+    }
     if (last->kind == BRANCH) {
         emit_branch(b, condition(b, last->code), last->immediate, last->next);
     } else if (last->kind == STRING) {
@@ -92,7 +96,7 @@ static void emit_end(Block *b, const Insn *last)
     } else if (is_indirect(last)) {
         load(b, T, last->kind == CALL ? FRAME(value) : in(T));
         emit_with(b, X_SET, 0, FRAME(branch), last->start << 16 | (uint8_t)last->to_rsp << 8 | 1, 4);
-        emit_find(b);
+        emit_find(b, context_of(b->tb->flags));
     } else {
         emit_goto(b, 0, last->kind > BRANCH ? last->immediate : last->next);
     }
@@ -162,11 +166,13 @@ static void emit_rare_beginning(Block *b)
 
 static void emit_unchained(Block *b)
 {
+    const uint8_t *chain = b->stubs->chain[context_of(b->tb->flags)];
+
     for (int way = 0; way < 2; way++) {
         b->unchained[way] = b->at;
         if (b->has_chain[way]) {
             b->tb->jmp_reset_offset[way] = b->at - (uint8_t *)b->tb->tc.ptr;
-            emit_exit(b, is_in_page(b->targets[way]) ? b->stubs->exit : b->stubs->chain[b->is_user], b->targets[way] & ~TARGET_PAGE_MASK, way);
+            emit_exit(b, is_in_page(b->targets[way]) ? b->stubs->exit : chain, b->targets[way] & ~TARGET_PAGE_MASK, way);
         }
     }
     b->far_branch = b->at;
@@ -235,4 +241,20 @@ uint8_t *direct_emit_part(Block *b, uint8_t *start)
         b->tb->origin->insns[i].careful = b->insns[i].careful - b->tb->origin->entered;
     }
     return b->at = end;
+}
+
+/* Whoever comes to a block has checked only its first page. Unless the second one is still at @ram, the main loop looks for the block. */
+static void guard_second_page(Block *b, tb_page_addr_t ram)
+{
+    enum { BYTES_MAX = 80 };
+    uint8_t *const unknown = b->at = tcg_tb_data_alloc(b->env->uc->tcg_ctx, BYTES_MAX, 1), *const block = b->tb->entries[true];
+
+    load_constant(b, T, b->tb->pc & ~TARGET_PAGE_MASK);
+    load_constant(b, A, 0);
+    go(b, X_JMP, b->stubs->exit);
+    b->tb->entries[true] = b->at;
+    emit_offset(b, WIDE, T, &(Access){ PAGE, NONE }, TARGET_PAGE_SIZE);
+    emit_page_check(b, ram, unknown);
+    go(b, X_JMP, block);
+    g_assert(b->at - unknown <= BYTES_MAX);
 }

@@ -92,8 +92,8 @@ X86CPU *direct_allocate(void)
     qemu_madvise(both, bytes, QEMU_MADV_HUGEPAGE);
     both->cpu.parent_obj.mapped_bytes = bytes;
     both->cpu.env.direct = &both->direct;
-    for (int i = 0; i < 2 * CODE_PAGES; i++) {
-        clear_page(&both->direct.pages[i % 2], i / 2);
+    for (int i = 0; i < CONTEXTS * CODE_PAGES; i++) {
+        clear_page(&both->direct.pages[i % CONTEXTS], i / CONTEXTS);
     }
     for (int i = 0; i < 4; i++) {
         both->direct.exponents[false][i] = 0x7f8000007f800000;
@@ -112,11 +112,21 @@ static bool is_watched(TCGContext *s)
 }
 
 /* Code that was just fetched. This reads no page table, because other hosts would not. */
-static const uint8_t *in_ram(CPUX86State *env, target_ulong address)
+static const CPUCodeTLBEntry *fetched(CPUX86State *env, target_ulong address)
 {
     const CPUCodeTLBEntry *entry = tlb_code_find(env, address, cpu_mmu_index(env, true));
 
-    return entry && !(entry->tlb.addr_code & ~TARGET_PAGE_MASK) ? (uint8_t *)(address + entry->tlb.addend) : NULL;
+    return entry && !(entry->tlb.addr_code & ~TARGET_PAGE_MASK) ? entry : NULL;
+}
+
+static const uint8_t *in_ram(CPUX86State *env, target_ulong address)
+{
+    return fetched(env, address) ? (uint8_t *)(address + fetched(env, address)->tlb.addend) : NULL;
+}
+
+static tb_page_addr_t page_in_ram(CPUX86State *env, target_ulong address)
+{
+    return fetched(env, address) ? fetched(env, address)->io.addr + (address & TARGET_PAGE_MASK) : -1;
 }
 
 /* Where the host has the block's bytes, or NULL. A block on two pages is one instruction, which goes into @copy. */
@@ -204,6 +214,7 @@ int direct_gen_code(TCGContext *s, TranslationBlock *tb)
     if (b->env->direct == NULL || !x86_may_be_direct(tb->flags)) {
         return tcg_gen_code(s, tb);
     }
+    b->ram = page_in_ram(b->env, tb->pc);
     b->stubs = &b->env->direct->stubs;
     if (b->stubs->enter == NULL) {
         emit_stubs(&(Block){ .env = b->env, .stubs = b->stubs }, s, &b->env->direct->stubs);
@@ -228,6 +239,9 @@ int direct_gen_code(TCGContext *s, TranslationBlock *tb)
             tb->is_direct = parts[i].direct->is_last;
             s->uc->cpu->direct_blocks++;
         }
+    }
+    if (bytes >= 0 && (tb->pc & ~TARGET_PAGE_MASK) + tb->size > TARGET_PAGE_SIZE) {
+        guard_second_page(b, page_in_ram(b->env, tb->pc + TARGET_PAGE_SIZE));
     }
     return bytes;
 }

@@ -51,7 +51,10 @@ typedef union Request {
     };
 } Request;
 
-enum { CODE_PAGES = 4096, TARGET_SET_BITS = 14, KEY_FLAGS_SHIFT = 64 - X86_DIRECT_FLAG_BITS };
+enum { CODE_PAGES = 4096, TARGET_SET_BITS = 16, KEY_FLAGS_SHIFT = 64 - X86_DIRECT_FLAG_BITS };
+
+/* Blocks of each have their own CodePages. A kernel has another flag for its stack after SYSCALL than after an interrupt in ring 3. */
+typedef enum { IN_USER, IN_SYSTEM_CALL, IN_INTERRUPT, CONTEXTS } Context;
 
 /* Some pages of the TLB of fetches, for blocks with @flags. An empty entry has a page that belongs elsewhere. */
 typedef struct CodePages {
@@ -72,7 +75,7 @@ typedef struct Stubs {
     uint8_t *access[2][2]; /* by whether it is in ring 3, and whether it writes */
     uint8_t *try_access[2][2]; /* the same, but T becomes 0 on a miss */
     uint8_t *try_second[2][2]; /* the same, after the first level has missed */
-    uint8_t *chain[2], *no_page[2], *no_target;
+    uint8_t *chain[CONTEXTS], *no_page[CONTEXTS], *no_target;
 } Stubs;
 
 enum { STEPS_MAX = 32, TRACE_INSNS_MAX = 128 };
@@ -139,7 +142,7 @@ typedef struct Arena {
 /* It lies behind its CPU, below 2 GiB: so code needs no register to address either. */
 typedef struct Direct {
     Target targets[1 << TARGET_SET_BITS][2];
-    CodePages pages[2]; /* by whether it is ring 3 */
+    CodePages pages[CONTEXTS];
     uint64_t buffer[4]; /* stands in for memory that is not plain RAM */
     uint64_t exponents[2][4], zeros[4];
     double double_one;
@@ -247,6 +250,7 @@ typedef struct Block {
     CPUX86State *env;
     const Stubs *stubs;
     TranslationBlock *tb;
+    tb_page_addr_t ram; /* of its page: @tb has none yet */
     bool is_user, is_first, is_last, uses_mxcsr;
     bool has_traps; /* the guest unmasks an exception of SSE */
     int count, group_count, pointer_count;

@@ -27,6 +27,22 @@ static void emit_second_find(Block *b, bool is_large, uint8_t **hits)
     }
 }
 
+/* SF says whether a refill is due. It changes RDX and RSI. */
+static void emit_count_hit(Block *b)
+{
+    const Operand recent = { true, R_EBX, R_ESI, 2, offsetof(X86SecondTlb, recent) }, left = at(R_EBX, offsetof(X86SecondTlb, hits_left));
+    uint8_t *other;
+
+    emit_with(b, X_RORX | WIDE, R_EDX, in(T), TARGET_PAGE_BITS, 1);
+    emit(b, X_MOVZX_BYTE, R_ESI, in(R_EDX));
+    emit(b, X_CMP, R_EDX, recent);
+    emit(b, X_STORE, R_EDX, recent);
+    other = skip(b, X_JCC_SHORT | IF_NE);
+    compute(b, DO_SUB, 0, left, REPEATED_HIT - 1);
+    land(b, other);
+    emit(b, X_GROUP_5, DO_DEC, left);
+}
+
 static void emit_pops(Block *b)
 {
     emit_short(b, X_POP, R_ESI);
@@ -70,7 +86,7 @@ static uint8_t *second_stub(Block *b, bool is_user, bool writes, const uint8_t *
     emit(b, X_AND, R_EDX, at(R_ECX, offsetof(X86Translation, stamp) + 8)); /* prot */
     test_byte(b, in(R_EDX), writes ? PAGE_WRITE : PAGE_READ);
     go(b, X_JCC | IF_E, miss);
-    emit(b, X_GROUP_5, DO_DEC, at(R_EBX, offsetof(X86SecondTlb, hits_left)));
+    emit_count_hit(b);
     go(b, X_JCC | IF_S, miss);
     emit(b, X_ADD | WIDE, T, at(R_ECX, offsetof(X86Translation, to_host)));
     emit_pops(b);

@@ -84,7 +84,7 @@ static Block begin_ways(Block *b, const Step *step)
     tb->orig_tb = b->ways;
     b->ways = tb;
     b->builder->cold = (uint8_t *)(tb + 1);
-    return (Block){ .at = b->at, .env = b->env, .stubs = b->stubs, .tb = tb, .is_user = b->is_user, .host_flags = b->host_flags };
+    return (Block){ .at = b->at, .env = b->env, .stubs = b->stubs, .tb = tb, .ram = tb->page_addr[0], .host_flags = b->host_flags };
 }
 
 /* The end of a block in the page of @step, as @last has it. */
@@ -199,7 +199,7 @@ static void emit_exits(Block *b)
 
 static void check_page(Block *b, const Insn *last, const Step *next)
 {
-    const struct CodePage *entry = b->env->direct->pages[b->is_user].entries;
+    const struct CodePage *entry = pages_for(b->env, b->tb->flags)->entries;
 
     emit_offset(b, WIDE, take_t(b), &(Access){ PAGE, NONE }, next->page);
     emit_place(b, A, T, CODE_PAGES, sizeof(*entry));
@@ -213,6 +213,9 @@ static void check_page(Block *b, const Insn *last, const Step *next)
 /* From the block that ends with @last to the next one. */
 static void emit_passage(Block *b, const Insn *last, const Step *next)
 {
+    if (last->kind == CALL && !has_step(b->builder->trace, last->next, 0)) {
+        prefetch_return(b, step_of(b, last)->tb->page_addr[0] + last->next - step_of(b, last)->page);
+    }
     if (last->kind == BRANCH) {
         const bool is_taken = last->immediate == next->start;
 

@@ -59,7 +59,7 @@ static uint8_t *finish_store_stub(Block *b)
 }
 
 /* T is the target's place in the frame's page, and A the jump. One that is chained to another place in RAM stays so. */
-static uint8_t *chain_stub(Block *b, bool is_user, const uint8_t *unchained)
+static uint8_t *chain_stub(Block *b, Context context, const uint8_t *unchained)
 {
     uint8_t *stub = begin_stub(b);
 
@@ -74,8 +74,7 @@ static uint8_t *chain_stub(Block *b, bool is_user, const uint8_t *unchained)
         go(b, X_JCC | IF_E, unchained);
         land(b, other);
     }
-    b->is_user = is_user;
-    emit_find(b);
+    emit_find(b, context);
     return stub;
 }
 
@@ -101,11 +100,11 @@ static void emit_find_stubs(Block *b, Stubs *stubs)
         emit(b, i < 2 ? X_VLOAD : X_VSTORE, i % 2, FIELD_BY(A, b->env->direct->targets[0][i % 2 != i / 2]));
     }
     emit(b, X_GROUP_5, DO_JMP, FIELD_BY(A, b->env->direct->targets[0][0].code));
-    for (int user = 0; user < 2; user++) {
-        stubs->no_page[user] = begin_stub(b);
-        emit(b, X_ADD | WIDE, T, FIELD_BY(A, b->env->direct->pages[user].entries->page));
+    for (Context context = 0; context < CONTEXTS; context++) {
+        stubs->no_page[context] = begin_stub(b);
+        emit(b, X_ADD | WIDE, T, FIELD_BY(A, b->env->direct->pages[context].entries->page));
         go(b, X_JMP, with_address);
-        stubs->chain[user] = chain_stub(b, user, with_jump);
+        stubs->chain[context] = chain_stub(b, context, with_jump);
     }
 }
 

@@ -41,14 +41,14 @@ static void clear_half(CodePages *pages, bool upper)
 
 void direct_forget_page(CPUX86State *env, target_ulong page)
 {
-    for (int i = 0; env->direct && i < 2; i++) {
+    for (int i = 0; env->direct && i < CONTEXTS; i++) {
         clear_page(&env->direct->pages[i], (page >> TARGET_PAGE_BITS) % CODE_PAGES);
     }
 }
 
 void direct_forget_half(CPUX86State *env, bool upper)
 {
-    for (int i = 0; env->direct && i < 2; i++) {
+    for (int i = 0; env->direct && i < CONTEXTS; i++) {
         clear_half(&env->direct->pages[i], upper);
     }
 }
@@ -77,9 +77,14 @@ void direct_forget_blocks(CPUX86State *env)
     }
 }
 
+static Context context_of(uint32_t flags)
+{
+    return (flags & HF_CPL_MASK) == 3 ? IN_USER : flags & HF_SS32_MASK ? IN_SYSTEM_CALL : IN_INTERRUPT;
+}
+
 static CodePages *pages_for(CPUX86State *env, uint32_t flags)
 {
-    return &env->direct->pages[(flags & HF_CPL_MASK) == 3];
+    return &env->direct->pages[context_of(flags)];
 }
 
 static void add_page(CodePages *pages, target_ulong pc, uint64_t key)
@@ -90,19 +95,19 @@ static void add_page(CodePages *pages, target_ulong pc, uint64_t key)
     pages->used[upper_half(pc)][index / 64] |= UINT64_C(1) << index % 64;
 }
 
-/* A chained jump to another page holds while that page, in T, has the place in RAM that chain() has written into this code. */
-static void emit_page_check(Block *b, const uint8_t *otherwise)
+/* Goes on if the page in T has this place in @ram. */
+static void emit_page_check(Block *b, tb_page_addr_t ram, const uint8_t *otherwise)
 {
-    const struct CodePage *entry = b->env->direct->pages[b->is_user].entries;
+    const struct CodePage *entry = pages_for(b->env, b->tb->flags)->entries;
 
-    store(b, FRAME(page), T);
     emit_place(b, A, T, CODE_PAGES, sizeof(*entry));
     emit(b, X_CMP | WIDE, T, FIELD_BY(A, entry->page));
     go(b, X_JCC | IF_NE, otherwise);
-    emit_with(b, X_GROUP_1, DO_CMP, at(A, (intptr_t)&entry->key + 1), 0, 4); /* bits 8 to 39 */
+    emit_with(b, X_GROUP_1, DO_CMP, at(A, (intptr_t)&entry->key + 1), ram >> 8, 4); /* bits 8 to 39 */
     go(b, X_JCC | IF_NE, otherwise);
 }
 
+/* A chained jump to another page follows emit_page_check(), which gets its place in RAM here. */
 static void chain(TranslationBlock *from, int way, TranslationBlock *to)
 {
     const int distance = 4 + 6 + 1; /* the place, a conditional jump, and the opcode of the chained one */
@@ -143,31 +148,32 @@ static void *find_target(CPUX86State *env, uintptr_t jump)
     if (tb == NULL || !tb_is_known(env->uc, tb)) {
         return NULL;
     }
-    if (tb->page_addr[1] == -1) {
-        add_page(pages, pc, key_of(tb));
-        set = targets_for(env->direct, key_of(tb));
-        if (set[0].key != key_of(tb)) {
-            set[1] = set[0];
-        }
-        set[0] = (Target){ key_of(tb), tb->entries[true] };
-        env->direct->has_targets = true;
-        if (jump) {
-            chain((TranslationBlock *)(jump & ~TB_EXIT_MASK), jump & TB_EXIT_MASK, tb);
-        }
+    add_page(pages, pc, key_of(tb));
+    if (tb->page_addr[1] != -1) { /* see guard_second_page() */
+        add_page(pages, pc + TARGET_PAGE_SIZE, key_of_flags(tb->flags) | tb->page_addr[1]);
+    }
+    set = targets_for(env->direct, key_of(tb));
+    if (set[0].key != key_of(tb)) {
+        set[1] = set[0];
+    }
+    set[0] = (Target){ key_of(tb), tb->entries[true] };
+    env->direct->has_targets = true;
+    if (jump) {
+        chain((TranslationBlock *)(jump & ~TB_EXIT_MASK), jump & TB_EXIT_MASK, tb);
     }
     return tb->entries[true];
 }
 
 /* Jumps to the block at the address in T. */
-static void emit_find(Block *b)
+static void emit_find(Block *b, Context context)
 {
-    const struct CodePage *entry = b->env->direct->pages[b->is_user].entries;
+    const struct CodePage *entry = b->env->direct->pages[context].entries;
     const Target *target = b->env->direct->targets[0];
 
     emit_place(b, A, T, CODE_PAGES, sizeof(*entry));
     emit(b, X_SUB | WIDE, T, FIELD_BY(A, entry->page));
     compute(b, DO_CMP, WIDE, in(T), TARGET_PAGE_SIZE);
-    go(b, X_JCC | IF_AE, b->stubs->no_page[b->is_user]);
+    go(b, X_JCC | IF_AE, b->stubs->no_page[context]);
     emit(b, X_ADD | WIDE, T, FIELD_BY(A, entry->key));
     load(b, A, FIELD_BY(A, entry->page));
     store(b, FRAME(page), A);
@@ -177,4 +183,10 @@ static void emit_find(Block *b)
     emit(b, X_CMP | WIDE, T, FIELD_BY(A, target->key));
     go(b, X_JCC | IF_NE, b->stubs->no_target);
     emit(b, X_GROUP_5, DO_JMP, FIELD_BY(A, target->code));
+}
+
+/* A call will return to @ram. A server has too much code for the host's caches, so emit_find() would wait for memory then. */
+static void prefetch_return(Block *b, tb_page_addr_t ram)
+{
+    emit(b, X_PREFETCH, DO_PREFETCH_T0, FIELD(*targets_for(b->env->direct, ram)));
 }

@@ -7,7 +7,7 @@ enum { SHARE_MIN = 20, LIKELIHOOD_MIN = 80, CALLS_MAX = 8, PAGE_DISTANCE_MAX = 1
 static TranslationBlock *block_at(const Block *b, const Trace *trace, uint64_t page, int64_t start)
 {
     const uint64_t pc = page + start;
-    const struct CodePage *entry = &b->env->direct->pages[b->is_user].entries[(pc >> TARGET_PAGE_BITS) % CODE_PAGES];
+    const struct CodePage *entry = &pages_for(b->env, b->tb->flags)->entries[(pc >> TARGET_PAGE_BITS) % CODE_PAGES];
     tb_page_addr_t ram = entry->page == (pc & TARGET_PAGE_MASK) ? extract64(entry->key, 0, KEY_FLAGS_SHIFT) : -1;
     TranslationBlock *tb;
 

@@ -75,6 +75,8 @@ impl Engine {
             handle.map_memory(block, ram);
             if matches!(block.base, PLUGGABLE_BASE | HIGH_PLUGGABLE_BASE) {
                 ram.keep_pages_small();
+            } else {
+                ram.prefer_huge_pages();
             }
         }
         for (_, ram) in handle.blocks().iter().filter(|(block, _)| block.writable) {

@@ -154,6 +154,19 @@ impl Ram {
         Some(runs)
     }
 
+    /// Some hosts give huge pages only on request, and a large heap is much slower without them. Other hosts are not asked,
+    /// because a page fault could then wait for them to compact their memory.
+    pub fn prefer_huge_pages(&self) {
+        static ON_REQUEST: std::sync::LazyLock<bool> = std::sync::LazyLock::new(|| {
+            std::fs::read_to_string("/sys/kernel/mm/transparent_hugepage/enabled")
+                .is_ok_and(|it| it.contains("[madvise]"))
+        });
+        if self.length > 512 << 20 && *ON_REQUEST {
+            // SAFETY: as below.
+            unsafe { libc::madvise(self.as_ptr().cast(), self.length, libc::MADV_HUGEPAGE) };
+        }
+    }
+
     /// Asks the host for small pages only. With huge pages, each store to memory that was given back would make it clear 2 MiB.
     pub fn keep_pages_small(&self) {
         // SAFETY: advice about our own mapping changes none of its contents. A host that refuses it has no huge pages.

@@ -187,3 +187,20 @@ fn a_steady_guest_gets_about_one_grant_for_each_input_of_a_call_and_keeps_its_sp
         );
     }
 }
+
+#[test]
+fn a_busy_guest_with_many_clients_needs_a_third_of_the_entries_and_keeps_its_speed() {
+    let [few, many] = [4_u8, 64].map(|flows| {
+        let mut world = fast(6);
+        let sequencer = world.sequencer().expect("one sequences");
+        granted(&mut world, 1, |world| (0..100).for_each(|_| _ = world.input(sequencer))); // work for three seconds
+        let before = (world.log.end().0, world.granted);
+        for flow in (0..flows).cycle().take(2000) {
+            world.input_in_flow(sequencer, flow);
+            run(&mut world, 1);
+        }
+        (world.log.end().0 - before.0, world.granted - before.1)
+    });
+    println!("entries and instructions: {few:?}, {many:?}");
+    assert!(3 * many.0 < few.0 && many.1 > few.1 * 95 / 100);
+}

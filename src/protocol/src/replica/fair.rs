@@ -10,7 +10,7 @@ use crate::log::Payload;
 
 /// So many queues there are: a sender that takes another port for each packet is many flows, but no more than these, and the others
 /// still get their turns.
-const QUEUES: u64 = 1024;
+pub(super) const QUEUES: u64 = 1024;
 /// What a flow may send in its turn. Large segments have up to 64 KiB, so a flow may need several turns for one.
 const QUANTUM_BYTES: i64 = 16 << 10;
 /// Longer frames are those of a bulk transfer.

@@ -220,7 +220,13 @@ pub fn grant(situation: &Situation) -> Grant {
     }
 }
 
-/// The same with up to so many `more` instructions, and how many it has got.
+/// The instructions that a grant needs besides its own to last for `crowd_ns`. The guest's clock leads by up to two such grants.
+pub(super) fn more_for_crowd(situation: &Situation, crowd_ns: u64) -> u64 {
+    let wanted = ticks(situation.rate, crowd_ns.min(situation.lead_ns_max / 2));
+    wanted.min(QUIET_TICKS_MAX).saturating_sub(grant(situation).ticks)
+}
+
+/// [`grant`] with up to so many `more` instructions, and how many it has got.
 pub(super) fn stretched(situation: &Situation, more: u64) -> (Grant, u64) {
     let short = grant(situation).ticks;
     let more = more.min((CORE_TICKS_MAX / situation.cpus_per_core).saturating_sub(short));

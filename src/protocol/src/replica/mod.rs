@@ -33,6 +33,7 @@ mod condition;
 mod confirmation;
 mod context;
 mod contract;
+mod crowd;
 mod cutover;
 mod demand;
 mod distance;

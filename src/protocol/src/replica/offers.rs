@@ -11,6 +11,7 @@
 //! harmless.
 
 use super::Mono;
+use super::crowd::Crowd;
 use super::distance::{CLOSE_NS, Distance};
 use super::fair::{Fair, SMALL_BYTES_MAX, flow_of, packet_in};
 use super::sparse::{Sparse, is_bare_ack};
@@ -112,6 +113,7 @@ pub struct Offers {
     offered_at: VecDeque<(u64, Mono)>,
     distance: Distance,
     sparse: Sparse,
+    pub crowd: Crowd,
     again_ns: u64,
     again_at: Mono,
     /// When the log got an entry last.
@@ -141,6 +143,7 @@ impl Offers {
             offered_at: VecDeque::new(),
             distance: Distance::default(),
             sparse: Sparse::default(),
+            crowd: Crowd::default(),
             again_ns: AGAIN_NS.0,
             again_at: Mono::default(),
             moved_at: Mono::default(),
@@ -272,8 +275,10 @@ impl Offers {
             return;
         };
         let (transparent, is_large) = (self.is_transparent(*nic), payload.encoded_bytes_max() > SMALL_BYTES_MAX);
-        if is_large || (self.has_bulk(now_mono) && !is_bare_ack(packet_in(bytes, transparent))) {
-            self.sparse.note(flow_of(payload, transparent), is_large, now_mono);
+        if is_large || !is_bare_ack(packet_in(bytes, transparent)) {
+            let flow = flow_of(payload, transparent);
+            self.sparse.note(flow, is_large, now_mono);
+            self.crowd.note(flow, now_mono);
         }
     }
 

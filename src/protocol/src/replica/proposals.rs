@@ -283,6 +283,11 @@ impl Replica {
             } else {
                 0
             },
+            crowd_ns: if depth == 1 && activity == Activity::Busy {
+                self.offers.crowd.grant_ns(now)
+            } else {
+                0
+            },
             rate_min: self.work.lowest_rate(rate),
             cpus_per_core: self.settings.cpus_per_core,
             lead_ns_max: ns(self.settings.lead_max),

@@ -51,7 +51,9 @@ pub struct Outlook {
     pub rate: u64,
     /// The same as the nodes really run it, if grants may be [stretched](super::stretch); otherwise 0.
     pub steady_rate: u64,
-    /// The lowest it was lately.
+    /// How long a [crowd](super::crowd) lets the grant be.
+    pub crowd_ns: u64,
+    /// The lowest `rate` lately.
     pub rate_min: u64,
     /// How far an idle grant leads.
     pub lead_ns_max: u64,
@@ -203,6 +205,7 @@ impl Sequencer {
             };
         }
         if self.queue_urgent > 0 || gateway {
+            self.stretch.note_waiting(now.mono);
             return within(2000);
         }
         let end = outlook.end;
@@ -271,6 +274,7 @@ impl Sequencer {
         // The expected input finds as much work before it as it would with short grants.
         let surplus_ns = outlook.work_ns.saturating_sub(grants::takes_ns(rate, busy_ns) * 3 / 2);
         let more = grants::ticks(outlook.steady_rate, silence_ns.saturating_sub(surplus_ns));
+        let more = more.max(grants::more_for_crowd(&situation, outlook.crowd_ns));
         let (mut grant, added) = grants::stretched(&situation, more);
         self.stretch.note_built(index, now.mono, added);
         if purpose == Purpose::Work && matches!(outlook.activity, Activity::Idle { .. }) && silence_ns > 2 * busy_ns {

@@ -13,6 +13,8 @@ const STEADY_DIVISOR: u64 = 12;
 const STEADY_NS: u64 = 1_000_000_000;
 /// The next input is expected after the shortest of so many gaps.
 const GAPS: usize = 8;
+/// An input that waits longer for its entry has come earlier than expected.
+const EARLY_NS: u64 = 4_000_000;
 
 /// Whether the guest keeps its speed.
 #[derive(Debug, Default)]
@@ -47,6 +49,8 @@ impl Steadiness {
 pub struct Stretch {
     /// When an input for the guest was last put into an entry.
     pub input_at: Mono,
+    /// Since when the next one waits.
+    waits_since: Option<Mono>,
     gaps_ns: [u64; GAPS],
     /// The last entries: when each was built, and its additional instructions.
     built: [(Index, Mono, u64); 4],
@@ -56,14 +60,24 @@ impl Stretch {
     pub fn new(now: Mono) -> Stretch {
         Stretch {
             input_at: now,
+            waits_since: None,
             gaps_ns: [0; GAPS],
             built: Default::default(),
         }
     }
 
+    pub fn note_waiting(&mut self, now: Mono) {
+        self.waits_since.get_or_insert(now);
+    }
+
     pub fn note_input(&mut self, now: Mono) {
+        // Otherwise long grants would make the gaps long, and so keep themselves long.
+        let came_at = self
+            .waits_since
+            .filter(|since| now.since(*since) > EARLY_NS)
+            .unwrap_or(now);
         self.gaps_ns.rotate_right(1);
-        self.gaps_ns[0] = now.since(std::mem::replace(&mut self.input_at, now));
+        self.gaps_ns[0] = came_at.since(std::mem::replace(&mut self.input_at, now));
     }
 
     /// For how long no input is expected.
@@ -77,6 +91,7 @@ impl Stretch {
     }
 
     pub fn note_built(&mut self, index: Index, now: Mono, added_ticks: u64) {
+        self.waits_since = None;
         self.built.rotate_right(1);
         self.built[0] = (index, now, added_ticks);
     }

@@ -279,6 +279,14 @@ impl World {
         Some(number)
     }
 
+    /// The same, which looks like IPv4 with the addresses of this `flow`.
+    pub fn input_in_flow(&mut self, node: NodeId, flow: u8) {
+        self.numbers = (self.numbers | 0xff) + 0x46;
+        let mut bytes = (NOISE | self.numbers).to_le_bytes().to_vec();
+        bytes.resize(60, flow);
+        self.deliver(node, Item::Event(Event::Local(Payload::frame(bytes))));
+    }
+
     pub(super) fn deliver(&mut self, node: NodeId, item: Item) {
         let host = self.host(node);
         if host.process.is_none() {

@@ -1,0 +1,113 @@
+//! Whether many clients talk to the guest, and how long each takes from one message to its next.
+//!
+//! A server that is too slow for them has a queue of its own. Their messages then lose little if they wait for a longer entry, and
+//! the hosts save commits.
+
+use super::Mono;
+use super::fair::QUEUES;
+
+/// A crowd has so many flows that send more than once within [`LATELY_NS`].
+const FLOWS_MIN: u32 = 8;
+const LATELY_NS: u64 = 1_000_000_000;
+/// A longer pause of a flow counts as this one.
+const CYCLE_NS_MAX: u64 = 100_000_000;
+/// A cycle spans at least so many grants. A client that waits only for the log needs fewer, so it makes them shorter and shorter.
+const GRANTS_PER_CYCLE: u64 = 4;
+/// A new sample counts one part in so many.
+const WEIGHT: u64 = 32;
+
+#[derive(Debug, Clone, Copy, Default)]
+struct Flow {
+    seen_at: Option<Mono>,
+    counted_at: Mono,
+}
+
+#[derive(Debug)]
+pub struct Crowd {
+    /// By [`flow_of`](super::flow_of).
+    flows: Vec<Flow>,
+    /// How many have sent again `since` then, and in the period before.
+    counts: [u32; 2],
+    since: Mono,
+    cycle_ns: u64,
+}
+
+impl Default for Crowd {
+    fn default() -> Crowd {
+        Crowd {
+            flows: (0..QUEUES).map(|_| Flow::default()).collect(),
+            counts: [0; 2],
+            since: Mono::default(),
+            cycle_ns: 0,
+        }
+    }
+}
+
+impl Crowd {
+    /// A message of `flow` is committed. Those of one entry come at the same time.
+    pub fn note(&mut self, flow: u64, now: Mono) {
+        if now.since(self.since) >= LATELY_NS {
+            (self.counts, self.since) = ([0, self.counts[0] * u32::from(self.is_fresh(now))], now);
+        }
+        let flow = &mut self.flows[usize::try_from(flow).expect("there are few")];
+        let cycle_ns = match flow.seen_at.replace(now).map(|before| now.since(before)) {
+            Some(0) => return,
+            Some(pause_ns @ ..LATELY_NS) => {
+                self.counts[0] += u32::from(std::mem::replace(&mut flow.counted_at, now) < self.since);
+                pause_ns.min(CYCLE_NS_MAX)
+            }
+            // It may be one hurried client that takes a new port for each request.
+            _ => 0,
+        };
+        self.cycle_ns = self.cycle_ns - self.cycle_ns / WEIGHT + cycle_ns / WEIGHT;
+    }
+
+    fn is_fresh(&self, now: Mono) -> bool {
+        now.since(self.since) < 2 * LATELY_NS
+    }
+
+    /// How long a busy guest's grant may be; 0: there is no crowd.
+    pub fn grant_ns(&self, now: Mono) -> u64 {
+        let is_crowd = self.is_fresh(now) && self.counts.iter().any(|count| *count >= FLOWS_MIN);
+        u64::from(is_crowd) * self.cycle_ns / GRANTS_PER_CYCLE
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MS: u64 = 1_000_000;
+
+    /// The grant in ms after three seconds with a message every 2 ms, and after a silence.
+    fn grants_ms(flow_of: impl Fn(u64) -> u64) -> [u64; 2] {
+        let mut crowd = Crowd::default();
+        (0..1500).for_each(|number| crowd.note(flow_of(number), Mono(number * 2 * MS)));
+        [3000, 5000].map(|ms| (crowd.grant_ns(Mono(ms * MS)) + MS / 2) / MS)
+    }
+
+    #[test]
+    fn only_many_flows_that_come_back_are_a_crowd() {
+        assert_eq!(grants_ms(|number| number % 32), [16, 0]);
+        assert_eq!(grants_ms(|number| number % 400), [25, 0]);
+        assert_eq!(grants_ms(|number| number % 7), [0, 0]);
+        assert_eq!(grants_ms(|number| number % QUEUES), [0, 0]);
+    }
+
+    #[test]
+    fn a_hurried_client_outweighs_idle_ones() {
+        let flow_of = |number: u64| if number % 25 == 12 { 1 + number / 25 % 16 } else { 0 };
+        assert_eq!(grants_ms(flow_of), [1, 0]);
+    }
+
+    #[test]
+    fn clients_that_wait_only_for_the_log_get_short_grants_again() {
+        let (mut crowd, mut now, mut grant_ns) = (Crowd::default(), Mono(LATELY_NS), 25 * MS);
+        for round in 0..60 {
+            now = now + 3 * grant_ns + MS;
+            (0..32).for_each(|flow| crowd.note(flow, now));
+            grant_ns = if round < 10 { grant_ns } else { crowd.grant_ns(now) };
+        }
+        assert!((MS / 2..2 * MS).contains(&grant_ns), "{grant_ns}");
+    }
+}

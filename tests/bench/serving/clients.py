@@ -2,6 +2,7 @@
 
 usage: clients.py WORK LOAD ADDRESS CONNECTIONS SECONDS PER_S
 WORK is the script of tests/guests/debian/serving. PER_S is the result of an earlier run, or 0.
+An empty line comes first, and another one when a client has logged in on all connections: the measured time begins at the last one.
 """
 
 import re
@@ -10,6 +11,7 @@ import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 
 work, load, address = sys.argv[1:4]
 connections, seconds, expected_per_s = map(int, sys.argv[4:])
@@ -18,6 +20,20 @@ TIMEOUT_S = seconds + 120
 
 def run(line):
     return subprocess.run([work, "sh", "-ec", line], stdout=subprocess.PIPE, text=True, check=True, timeout=TIMEOUT_S).stdout
+
+
+def begin():
+    print(flush=True)
+
+
+def run_after_logins(line, port):
+    """For a client that logs in on all connections before its first request."""
+    said = ThreadPoolExecutor(1).submit(run, line)
+    sockets = ["ss", "-Htn", "state", "established", f"dport = {port}"]
+    while not said.done() and subprocess.check_output(sockets).count(b"\n") < connections:
+        time.sleep(0.02)
+    begin()
+    return said.result()
 
 
 def numbers(pattern, text):
@@ -36,8 +52,9 @@ def by_count(send, few):
 
 
 def pgbench(count):
-    said = run(f"""until pg_isready -h {address} -U postgres; do sleep 0.1; done
-        pgbench -h {address} -U postgres -n -c {connections} -t {count} --log --log-prefix /tmp/log; cat /tmp/log*""")
+    run(f"until pg_isready -h {address} -U postgres; do sleep 0.1; done")
+    line = f"pgbench -h {address} -U postgres -n -c {connections} -t {count} --log --log-prefix /tmp/log; cat /tmp/log*"
+    said = run_after_logins(line, 5432)
     times = numbers(r"^\d+ \d+ (\d+) ", said)
     return len(times), numbers(r"^tps = (\S+)", said)[0], p99(times) / 1000
 
@@ -59,21 +76,22 @@ def nginx():
 
 def samba(command):
     """Each connection copies a file of 1 MB again and again."""
-    connected = threading.Barrier(connections, timeout=TIMEOUT_S)
+    connected = threading.Barrier(connections, begin, TIMEOUT_S)
+    line = [work, "timeout", str(TIMEOUT_S), "stdbuf", "-oL", "smbclient", "-t", "100", "-U", "%", f"//{address}/share"]
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "text": True}
+    clients = [logouts.enter_context(subprocess.Popen(line, **pipes)) for _ in range(connections)]
 
-    def copy(number):
-        client = [work, "timeout", str(TIMEOUT_S), "stdbuf", "-oL", "smbclient", "-t", "100", "-U", "%", f"//{address}/share"]
-        with subprocess.Popen(client, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as it:
-            assert "help" in (said := it.stdout.readline()), said
-            connected.wait()
-            moments = [time.monotonic()]
-            while moments[-1] - moments[0] < seconds:
-                print(command.format(number), file=it.stdin, flush=True)
-                assert "average" in (said := it.stdout.readline()), said
-                moments.append(time.monotonic())
-            return moments
+    def copy(number, client):
+        assert "help" in (said := client.stdout.readline()), said
+        connected.wait()
+        moments = [time.monotonic()]
+        while moments[-1] - moments[0] < seconds:
+            print(command.format(number), file=client.stdin, flush=True)
+            assert "average" in (said := client.stdout.readline()), said
+            moments.append(time.monotonic())
+        return moments
 
-    each = list(ThreadPoolExecutor(connections).map(copy, range(connections)))
+    each = list(ThreadPoolExecutor(connections).map(copy, range(connections), clients))
     times = [it[at] - it[at - 1] for it in each for at in range(1, len(it))]
     return len(times), len(times) / (max(map(max, each)) - min(map(min, each))), p99(times) * 1000
 
@@ -98,4 +116,6 @@ LOADS = {
     "mariadb": mariadb,
     "bind": bind,
 }
-print(*LOADS[load]())
+with ExitStack() as logouts:
+    begin()
+    print(*LOADS[load](), flush=True)

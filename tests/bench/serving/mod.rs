@@ -137,21 +137,23 @@ fn serve(round: &mut Figures, prefix: &str, running: &mut Running, (name, work):
     }
     let ask = |count: u32, time: Duration, expected_per_s: f64| match work {
         Work::Server(..) => running.client(name, count, time, expected_per_s),
-        Work::Router(bytes) => router::send(bytes, count, time),
+        Work::Router(bytes) => {
+            let before = running.spent();
+            (router::send(bytes, count, time), running.spent() - before)
+        }
     };
     for &count in connections {
         let [settle, time] = TIMES_S[usize::from(count == MANY)].map(Duration::from_secs);
-        let settled = ask(count, settle, 0.0);
+        let (settled, _) = ask(count, settle, 0.0);
         println!("  {prefix}_{count} begins");
-        let before = running.spent();
-        let served = ask(count, time, settled.per_s);
+        let (served, spent) = ask(count, time, settled.per_s);
         let Spent {
             all_s,
             executor_s,
             member_s,
             etcd_s,
             ..
-        } = running.spent() - before;
+        } = spent;
         let mut add = |key: &str, value: f64| round.add(&format!("{prefix}_{count}_{key}"), value);
         add("per_s", served.per_s);
         add("p99_ms", served.p99_ms);

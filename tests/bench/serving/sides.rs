@@ -1,5 +1,6 @@
 //! Where a server runs. The client is on the same switch, and the programs and their data are the same everywhere.
 
+use std::io::{BufRead, BufReader};
 use std::net::{Ipv4Addr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -7,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use harness::lab::guests::built_with;
 use harness::lab::{Lab, Setup, StoreKind, TIMEOUT, debian_on};
-use harness::shell::{printed, sh};
+use harness::shell::sh;
 use quorate::demo::debian::Boot;
 use quorate::demo::ssh;
 use quorate::demo::topology::switch::{self, Attachment, BRIDGE, CLIENT_NIC, FLOATING};
@@ -197,24 +198,34 @@ impl Running {
         }
     }
 
-    pub fn client(&self, load: &str, connections: u32, time: Duration, expected_per_s: f64) -> Served {
-        let (script, work, address) = (
-            harness::source("tests/bench/serving/clients.py"),
-            &self.work,
-            self.address,
+    pub fn client(&self, load: &str, connections: u32, time: Duration, expected_per_s: f64) -> (Served, Spent) {
+        let mut command = Command::new("python3");
+        command
+            .arg(harness::source("tests/bench/serving/clients.py"))
+            .arg(&self.work);
+        command.args(
+            format!(
+                "{load} {} {connections} {} {expected_per_s:.0}",
+                self.address,
+                time.as_secs()
+            )
+            .split(' '),
         );
-        let line = format!(
-            "python3 {script:?} {work:?} {load} {address} {connections} {} {expected_per_s:.0}",
-            time.as_secs()
-        );
-        let said = inside("client", || printed(&line));
+        let mut client = spawn("client", command.stdout(Stdio::piped())).unwrap();
+        let lines = BufReader::new(client.stdout.take().unwrap()).lines();
+        let lines = Vec::from_iter(lines.map(|line| (line.unwrap(), self.spent())));
+        assert!(client.wait().unwrap().success(), "{command:?}");
+        let [(_, before), (said, after)] = lines.last_chunk().unwrap();
         let numbers = Vec::from_iter(said.split_whitespace().map(|it| it.parse().unwrap()));
         let [requests, per_s, p99_ms] = numbers.try_into().unwrap();
-        Served {
-            requests,
-            per_s,
-            p99_ms,
-        }
+        (
+            Served {
+                requests,
+                per_s,
+                p99_ms,
+            },
+            *after - *before,
+        )
     }
 
     pub fn spent(&self) -> Spent {

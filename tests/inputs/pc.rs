@@ -108,3 +108,19 @@ fn a_firmware_that_would_find_no_boot_loader_gets_a_warning() {
         assert!(words.is_none_or(|words| said.contains(words)), "{said}");
     }
 }
+
+#[test]
+fn boot_runs_the_processor_that_the_machine_will_have() {
+    let site = Site::new();
+    site.write(
+        "cluster.toml",
+        format!("{CLUSTER}{PC}[[guest.disk]]\nimage = 'disk.raw'"),
+    );
+    site.sh("quorate boot --cluster cluster.toml --until= --rest-s 0 saved");
+    let saved = std::fs::read(site.path("saved")).unwrap();
+    assert_eq!(
+        saved[..12],
+        *b"QUORATEM\x08\0\0\0",
+        "only the second revision needs this format"
+    );
+}

@@ -108,6 +108,40 @@ fn the_third_host_goes_on_after_two_are_lost_and_they_join_it_again() {
     [IN_ARCHIVES, ON_NODES].into_iter().for_each(third_host_goes_on);
 }
 
+#[test]
+fn long_entries_reach_a_node_through_its_member_or_else_through_its_link() {
+    const BYTES: u64 = 4_000_000;
+    let Some(lab) = start(ON_NODES) else { return };
+    settle(&lab);
+    let (host, data) = (lab.gather_roles(), bulk::payload(60_000));
+    let follower = (host + 1) % 3;
+    let socket = quorate::demo::topology::inside("client", || std::net::UdpSocket::bind("0.0.0.0:0")).unwrap();
+    // How many of the log's bytes come through the link, and whether the node reads the store for only few entries.
+    let linked_percent = || {
+        let counts = || {
+            let status = lab.cluster.status(follower).unwrap();
+            let linked = status.peers.iter().map(|it| it.traffic.bytes_in).sum();
+            [status.log_bytes, linked, status.statements, status.committed]
+        };
+        let before = counts();
+        lab.wait("long entries", || {
+            (0..4).for_each(|_| drop(socket.send_to(&data, lab.guest(9))));
+            counts()[0] > before[0] + BYTES
+        });
+        let after = counts();
+        let [logged, linked, statements, entries] = std::array::from_fn(|at| after[at] - before[at]);
+        (100 * linked / logged, 3 * statements < entries)
+    };
+    lab.wait("short notices", || matches!(linked_percent(), (..50, true)));
+    let payloads = lab.cluster.node_directory(follower).join("test.store/payloads");
+    lab.wait("a member that takes no payload", || {
+        let _ = fs::remove_dir_all(&payloads); // the member may make it again
+        fs::write(&payloads, "no directory").is_ok()
+    });
+    lab.wait("whole notices", || linked_percent().0 > 80);
+    lab.assert_digests_equal();
+}
+
 fn rows(lab: &Lab, index: usize, table: &str) -> i64 {
     let archive = rusqlite::Connection::open(lab.cluster.node_directory(index).join("test.store/archive.sqlite"));
     archive

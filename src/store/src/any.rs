@@ -269,6 +269,13 @@ impl Log for AnyLog {
             log.write_as_before(is_needed);
         }
     }
+
+    fn stub_for(&self, host: &str, id: u128) -> Option<Vec<u8>> {
+        match self {
+            AnyLog::Etcd(log) => log.stub_for(host, id),
+            _ => None,
+        }
+    }
 }
 
 impl Changes for AnyLog {

@@ -59,6 +59,8 @@ pub use etcd::Etcd;
 pub use finding::{Finding, Verdict};
 pub use memory::Memory;
 pub use page::Page;
+#[doc(hidden)]
+pub use payloads::OwnPayloads;
 pub use postgres::Postgres;
 pub use removal::Removal;
 pub use restore::Restore;

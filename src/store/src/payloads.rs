@@ -7,14 +7,17 @@
 //! A file that a loss of power has torn does not match its hash, and counts as missing. Writing a file again never harms it.
 
 use std::fs::{self, File};
-use std::io::{self, Read};
+use std::io;
 use std::ops::Range;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use quorate_protocol::log::{ENTRY_BYTES_MAX, Index};
 use serde::{Deserialize, Serialize};
+use tokio::task::spawn_blocking;
+use tokio::time::{sleep, timeout};
 
 use crate::rpc::encode;
 
@@ -26,6 +29,9 @@ pub(crate) const BYTES_MIN: usize = 16 << 10;
 const MAGIC: &[u8] = b"\xffQPAYLOAD\x01";
 /// So many entries share a directory.
 const GROUP_ENTRIES: u64 = 1024;
+/// An append does not wait for the last member. Its node waits for so long, and looks this often.
+const ARRIVES_WITHIN: Duration = Duration::from_millis(50);
+const LOOK_EVERY: Duration = Duration::from_millis(1);
 
 /// Of one payload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -96,9 +102,13 @@ impl Files {
 
     /// `None`: it is missing or damaged.
     pub(crate) fn read(&self, name: &Name) -> Option<Vec<u8>> {
+        self.read_unchecked(name).filter(|entry| name.matches(entry))
+    }
+
+    fn read_unchecked(&self, name: &Name) -> Option<Vec<u8>> {
+        let file = File::open(self.place(name).0).ok()?;
         let mut entry = (name.bytes <= ENTRY_BYTES_MAX).then(|| vec![0; name.bytes])?;
-        File::open(self.place(name).0).ok()?.read_exact(&mut entry).ok()?;
-        name.matches(&entry).then_some(entry)
+        file.read_exact_at(&mut entry, 0).ok().map(|()| entry)
     }
 
     /// Returns when `entry` is on the disk.
@@ -149,6 +159,34 @@ impl Files {
     }
 }
 
+/// The payloads of this host's member, as its node reads them.
+#[derive(Debug)]
+pub struct OwnPayloads(Arc<Files>);
+
+impl OwnPayloads {
+    /// Those of the member with this `archive`.
+    #[must_use]
+    pub fn beside(archive: &Path) -> OwnPayloads {
+        OwnPayloads(Arc::new(Files::beside(archive)))
+    }
+
+    /// Reads the entry that `stub` names, if it is a stub. The caller must check the entry.
+    #[must_use]
+    pub fn read(&self, stub: &[u8]) -> Option<impl Future<Output = Option<Vec<u8>>> + use<>> {
+        let (name, files) = (Name::in_stub(stub)?, Arc::clone(&self.0));
+        let arrived = async move {
+            loop {
+                let files = Arc::clone(&files);
+                match spawn_blocking(move || files.read_unchecked(&name)).await.ok()? {
+                    None => sleep(LOOK_EVERY).await,
+                    entry => return entry,
+                }
+            }
+        };
+        Some(async { timeout(ARRIVES_WITHIN, arrived).await.ok()? })
+    }
+}
+
 fn sync(directory: &Path) -> io::Result<()> {
     File::open(directory)?.sync_all()
 }
@@ -163,6 +201,20 @@ fn numbered(directory: &Path) -> impl Iterator<Item = (u64, PathBuf)> + use<> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_node_reads_only_a_whole_payload_and_does_not_wait_for_ever() {
+        let directory = tempfile::tempdir().unwrap();
+        let own = OwnPayloads::beside(&directory.path().join("archive"));
+        let name = Name::of(7, Index(1), b"entry");
+        assert!(own.read(b"QLOG").is_none());
+        own.0.write(&name, b"ent").unwrap();
+        assert_eq!(own.read(&name.stub()).unwrap().await, None);
+        own.0.write(&name, b"entry").unwrap();
+        // A busy host may miss the time limit.
+        let read = async { while own.read(&name.stub()).unwrap().await.as_deref() != Some(b"entry") {} };
+        timeout(Duration::from_secs(60), read).await.unwrap();
+    }
 
     #[test]
     fn a_torn_file_counts_as_missing_and_only_the_named_entries_are_removed() {

@@ -17,6 +17,7 @@ mod backend;
 mod backups;
 pub mod capture;
 mod checkpoints;
+mod commit_notices;
 mod crash;
 mod drain;
 mod drill;
@@ -62,11 +63,9 @@ mod wishes;
 
 pub use quorate_host::{build, confine, lifetime};
 
-use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::task::Poll;
 use std::time::Duration;
 
 use futures_util::StreamExt;
@@ -81,7 +80,6 @@ use quorate_protocol::replica::{
 use quorate_store::Store;
 use quorate_store::heartbeats::Heartbeats;
 use tokio::sync::mpsc;
-use tokio::task::yield_now;
 use tokio::time::{Instant, interval, sleep_until};
 use tracing::{debug, error, info, warn};
 
@@ -108,8 +106,6 @@ pub use scheduling as courtesy;
 const QUIET_AFTER: Duration = Duration::from_secs(1);
 /// A loop that is later than this was held up, in nanoseconds. Shorter delays are usual, and count for a sequencer's silence.
 const DELAY_NS_MIN: u64 = 20_000_000;
-/// Longer entries are sent to the other nodes only after the next append has begun.
-const COMMIT_NOTICE_BYTES_MAX: usize = 32 << 10;
 /// Frames taken from the TAP before anything else is looked at again.
 const FRAMES_AT_ONCE: usize = 64;
 
@@ -163,8 +159,7 @@ struct Node<L> {
     drill: drill::Drill,
     watched: watched::Watched,
     actions: Vec<Action>,
-    /// Large entries for other nodes: the next append begins first.
-    commit_notices: Vec<(NodeId, PeerMessage)>,
+    commit_notices: commit_notices::CommitNotices,
     /// To whom the guest may not begin to talk.
     known: Arc<refused::Known>,
     _responder: crate::lan::Beside,
@@ -224,7 +219,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         let mut looks = interval(LOOK_EVERY);
         self.handle(Event::Drain(!self.drain.announces()))?;
         loop {
-            if !self.commit_notices.is_empty() {
+            if !self.commit_notices.unsent.is_empty() {
                 self.ring().await?;
             }
             let wake = self.replica.deadline().map_or(Duration::from_secs(1), |deadline| {
@@ -241,6 +236,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
                 Some(report) = self.reports.recv() => self.applied(report)?,
                 Some(notice) = self.checkpoints.notices.recv() => self.noticed(notice)?,
                 Some((tag, started, answer)) = self.answers.next() => self.answered(tag, started, answer)?,
+                Some(event) = self.commit_notices.received.next() => self.handle(event)?,
                 Some(event) = self.peer_events.recv() => self.peer(event)?,
                 Some(call) = self.admin.next() => self.call(call)?,
                 Some(uploaded) = self.uploads.recv() => self.uploaded(uploaded)?,
@@ -268,20 +264,6 @@ impl<L: Log + Store + Heartbeats> Node<L> {
                 // Last: under a flood there is always something.
                 result = self.edges.readable(), if !self.checkpoints.is_parting() => self.frames(result)?,
             }
-        }
-    }
-
-    /// Send large entries to the other nodes. Encrypting them takes a millisecond, in which the database can be at work.
-    async fn ring(&mut self) -> Result<(), Stop> {
-        let answers = &mut self.answers;
-        let answer = poll_fn(|context| Poll::Ready(answers.poll_next_unpin(context))).await;
-        yield_now().await; // the database's connection sends what was just asked
-        for (to, message) in self.commit_notices.drain(..) {
-            self.peers.send(to, &message);
-        }
-        match answer {
-            Poll::Ready(Some((tag, started, answer))) => self.answered(tag, started, answer),
-            _ => Ok(()),
         }
     }
 
@@ -319,20 +301,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
     fn act(&mut self, action: Action) -> Result<(), Stop> {
         match action {
             Action::Log(tag, request) => self.ask(tag, request),
-            Action::Send(to, message) => {
-                // A short doorbell must not overtake a long one: its receiver would read the store for the gap.
-                let is_commit_notice = matches!(
-                    message,
-                    PeerMessage::Committed { .. } | PeerMessage::Abridged(_) | PeerMessage::Bare { .. }
-                );
-                if is_commit_notice
-                    && (message.carried_bytes() > COMMIT_NOTICE_BYTES_MAX || !self.commit_notices.is_empty())
-                {
-                    self.commit_notices.push((to, message));
-                } else {
-                    self.peers.send(to, &message);
-                }
-            }
+            Action::Send(to, message) => self.send(to, message),
             Action::Execute(entry) => {
                 self.statistics.committed(&entry);
                 self.note_entry(&entry);
@@ -460,6 +429,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
             }
             PeerEvent::Down(node) => {
                 self.executor.hurry(); // its connections may come here
+                self.commit_notices.received = Default::default(); // a late one would be a sign of life
                 Event::PeerDown(node)
             }
             PeerEvent::Message(node, PeerMessage::Room(room)) => {
@@ -478,7 +448,10 @@ impl<L: Log + Store + Heartbeats> Node<L> {
                 self.gets_on();
                 Event::Peer(node, message)
             }
-            PeerEvent::Message(node, message) => Event::Peer(node, message),
+            PeerEvent::Message(node, message) => match self.commit_notices.receive(node, message) {
+                Some(event) => event,
+                None => return Ok(()),
+            },
         };
         self.handle(event)
     }

@@ -530,7 +530,7 @@ async fn open(
         drain: drain::Drain::new(),
         drill: super::drill::Drill::new(config.me),
         actions: Vec::new(),
-        commit_notices: Vec::new(),
+        commit_notices: super::commit_notices::CommitNotices::new(config),
         known,
         _responder: responder,
         viewers,

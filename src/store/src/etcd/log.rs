@@ -272,6 +272,10 @@ impl Log for Etcd {
         self.payloads.switch_off(is_needed);
     }
 
+    fn stub_for(&self, host: &str, id: u128) -> Option<Vec<u8>> {
+        Some(self.payloads.sent_to(self.client.url().position(host)?, id)?.stub())
+    }
+
     async fn incarnate(&self, node: NodeId) -> Result<u64, LogError> {
         let count = |starts: &mut u64, txn| {
             *starts += 1;

@@ -2,6 +2,7 @@
 //!
 //! An entry goes into etcd itself whenever its payload cannot be used. That is slow, and always safe.
 
+use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -34,6 +35,19 @@ const PLAN_EVERY: Duration = Duration::from_secs(1);
 pub(super) const HEDGE_AFTER: Duration = Duration::from_millis(200);
 /// A member that has so many payloads to answer gets no further one. Its archive fetches what it has missed.
 const UNDER_WAY_MAX: usize = 2 * APPENDS_MAX as usize;
+/// A member keeps up while it has no more payloads than this to answer.
+const KEEPS_UP_MAX: usize = 3;
+
+/// A voter.
+#[derive(Debug)]
+struct Holder {
+    /// Its position in the URL.
+    member: usize,
+    /// For payloads under way.
+    room: Semaphore,
+    /// It has taken the last payload that it has answered.
+    takes: AtomicBool,
+}
 
 /// Where payloads go during one epoch.
 #[derive(Debug)]
@@ -41,8 +55,8 @@ struct Plan {
     generation: u64,
     /// The value of [`EPOCH`], if there is one.
     epoch: Option<Vec<u8>>,
-    /// Their positions in the URL, if that has them, and their room for payloads under way.
-    holders: Vec<Option<(usize, Arc<Semaphore>)>>,
+    /// `None`: the URL lacks it.
+    holders: Vec<Option<Arc<Holder>>>,
 }
 
 /// What a handle knows about sending payloads. Clones share it.
@@ -61,6 +75,8 @@ struct State {
     plan: Option<Arc<Plan>>,
     is_planning: bool,
     planned_at: Option<Instant>,
+    /// The last payloads of this plan, by the ids of their appends.
+    sent: VecDeque<(u128, Name)>,
 }
 
 /// A payload that most voters have.
@@ -104,12 +120,27 @@ impl Sender {
                 let plan = plan(&client).await.map(Arc::new);
                 *sender.state() = State {
                     plan,
-                    is_planning: false,
                     planned_at: Some(Instant::now()),
+                    ..State::default()
                 };
             });
         }
         state.plan.clone()
+    }
+
+    /// The payload of the append `id`, if this `member` has it or will most likely have it in a moment.
+    pub(super) fn sent_to(&self, member: usize, id: u128) -> Option<Name> {
+        let state = self.state();
+        let holder = state
+            .plan
+            .as_ref()?
+            .holders
+            .iter()
+            .flatten()
+            .find(|it| it.member == member)?;
+        let keeps_up =
+            holder.takes.load(Ordering::Relaxed) && holder.room.available_permits() + KEEPS_UP_MAX >= UNDER_WAY_MAX;
+        state.sent.iter().find(|it| keeps_up && it.0 == id).map(|it| it.1)
     }
 
     /// `None`: the entry has to go into etcd.
@@ -121,12 +152,17 @@ impl Sender {
         let (name, generation) = (Name::of(marker.contents, row.index, &row.entry), plan.generation);
         let message = framed_parts(&[&encode(&Request::PutPayload { generation, name }), &row.entry]);
         // Tasks, because the slowest member gets its payload after the append has returned.
-        let put = |holder: &Option<(usize, Arc<Semaphore>)>| {
+        let put = |holder: &Option<Arc<Holder>>| {
             let (sender, client, holder, message) = (self.clone(), client.clone(), holder.clone(), message.clone());
             tokio::spawn(async move {
-                let (member, room) = holder?;
+                let Holder {
+                    member,
+                    ref room,
+                    ref takes,
+                } = *holder?;
                 let _place = room.try_acquire().ok()?;
                 let stored = exchange::<()>(&client, member, message, STORED_WITHIN).await;
+                takes.store(stored.is_ok(), Ordering::Relaxed);
                 if is_too_old(&stored) {
                     sender.forget_plan();
                 }
@@ -138,7 +174,12 @@ impl Sender {
         let mut tally = Tally::of(plan.holders.len());
         while let Some(answer) = answers.next().await {
             match tally.count(matches!(answer, Ok(Some(_)))) {
-                Some(true) => return Some(Durable { name, plan }),
+                Some(true) => {
+                    let sent = &mut self.state().sent;
+                    sent.push_front((row.id, name));
+                    sent.truncate(UNDER_WAY_MAX);
+                    return Some(Durable { name, plan });
+                }
                 Some(false) => break,
                 None => {}
             }
@@ -159,7 +200,11 @@ async fn plan(client: &Client) -> Option<Plan> {
     let view = At(client, client.target()?).view(false).await.ok()?;
     let holder = |address| {
         let member = client.url().members.iter().position(|it| it.address == address)?;
-        Some((member, Arc::new(Semaphore::new(UNDER_WAY_MAX))))
+        Some(Arc::new(Holder {
+            member,
+            room: Semaphore::new(UNDER_WAY_MAX),
+            takes: AtomicBool::new(false),
+        }))
     };
     Some(Plan {
         generation: view.generation,

@@ -136,7 +136,7 @@ pub(super) async fn hand_over(
 impl Node<AnyLog> {
     /// The other nodes need the commit notice of the switch.
     pub(super) async fn ring_last(&mut self) {
-        for (to, message) in self.commit_notices.drain(..) {
+        for (to, message) in self.commit_notices.unsent.drain(..) {
             self.peers.send(to, &message);
         }
         self.peers.flush();

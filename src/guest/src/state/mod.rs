@@ -425,9 +425,8 @@ impl Guest {
         });
         let printed = serial.iter().map(|out| (u64::from(out.port), &out.bytes));
         for (port, bytes) in emitted.chain(printed) {
-            let mut hash = blake3::Hasher::new();
-            hash.update(&self.outputs).update(&port.to_le_bytes()).update(bytes);
-            self.outputs = *hash.finalize().as_bytes();
+            // BLAKE3 hashes its chunks side by side only if it gets them together.
+            self.outputs = blake3::hash(&[&self.outputs[..], &port.to_le_bytes(), bytes].concat()).into();
         }
     }
 

@@ -219,9 +219,27 @@ fn a_machine_moves_from_postgresql_to_the_built_in_store_and_back() {
         assert_eq!(lab.on(host, "cat /etc/quorate/door/cluster.toml"), settings);
         lab.on(host, "quorate check && ! pgrep etcd");
     }
-    lab.on("a", "quorate db move built-in");
+    lab.survives(FLOATING[0], "moved by all at once", |lab, _, _| move_on_all_hosts(lab));
     lab.survives(FLOATING[0], "finished", finish);
     HOSTS
         .iter()
         .for_each(|host| assert_checks_pass(&lab, host, "any one host may fail"));
+}
+
+/// If the commands are in each other's way, they advise to stop the other members.
+fn move_on_all_hosts(lab: &Lab) {
+    let command = "quorate db move built-in --timeout 10 2>&1 || true";
+    let said = std::thread::scope(|scope| {
+        HOSTS
+            .map(|host| scope.spawn(move || lab.on(host, command)))
+            .map(|it| it.join().unwrap())
+            .concat()
+    });
+    println!("{said}");
+    if !said.contains("the machine has moved") {
+        HOSTS
+            .iter()
+            .for_each(|host| drop(lab.on(host, "systemctl stop quorate-store@door")));
+        lab.on("a", "quorate db move built-in");
+    }
 }

@@ -162,6 +162,9 @@ impl<'a> Present<'a> {
             Stage::Running => (copied?, self.announce(&notice).await?),
             _ => (copied?, vec![config.node.clone()]),
         };
+        if mover.stage().await? != stage {
+            return Err(MoveError::Contended.into()); // taking the source from that command would only make the pause longer
+        }
         // From here on, the guest would stay paused if this process ended.
         let _ignored = [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()].map(signal);
         Ok((store, Some(mover.switch(copied).await?.index), nodes))

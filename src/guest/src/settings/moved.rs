@@ -133,7 +133,9 @@ impl Moves {
             durable::replace(&directory.join(name), text.as_bytes(), |_| Ok(()))?;
         }
         let mut earlier = self.announced();
-        earlier.retain(|other| other.url != notice.url);
+        // Two commands give the built-in store the same URL, and different keys.
+        let id = |it: &MoveNotice| self.store(it).ok().map(|store| store.id());
+        earlier.retain(|other| other.url != notice.url || id(other) != id(notice));
         earlier.truncate(EARLIER_MAX);
         self.write(EARLIER, &earlier)?;
         self.write(NEXT, notice)?;
@@ -219,6 +221,23 @@ mod tests {
         moves.follow(from, &notice).unwrap();
         assert_eq!(moves.next(), None);
         moves.store(&notice).unwrap()
+    }
+
+    #[test]
+    fn built_in_stores_with_different_keys_are_all_kept() {
+        let directory = tempfile::tempdir().unwrap();
+        let moves = Moves {
+            path: directory.path().join("door.moved"),
+        };
+        let notices = [(1, "1"), (2, "2"), (3, "1")].map(|(after, digit)| MoveNotice {
+            after: Index(after),
+            term: Term(1),
+            url: "etcd://a=192.0.2.1?key_file=store.key".to_owned(),
+            files: vec![("store.key".into(), digit.repeat(64))],
+            signature: None,
+        });
+        notices.iter().for_each(|notice| moves.announce(notice).unwrap());
+        assert_eq!(Vec::from_iter(moves.announced().iter().map(|it| it.after.0)), [3, 2]);
     }
 
     #[test]

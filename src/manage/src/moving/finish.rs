@@ -36,7 +36,7 @@ pub fn if_interrupted(config: &Config) -> Option<String> {
     let moves = Moves::of(config);
     let store = moves.store(&moves.next()?).ok()?;
     Some(format!(
-        "if the move to {store} was interrupted, nothing is lost: run `quorate db move` with its URL again"
+        "if the move to {store} was interrupted, nothing is lost: run `quorate db move` as before, on the same host if that runs"
     ))
 }
 
@@ -88,7 +88,11 @@ pub fn finish(file: &Path) -> Result<Finished, Failure> {
     let unit = format!("quorate@{}.service", config.cluster.machine);
     // systemd hands the secrets over only when a service starts.
     if notice.as_ref().is_some_and(|it| !it.files.is_empty()) && is_packaged(file) {
-        systemctl(&["try-restart", &unit])?;
+        systemctl(&[
+            "try-restart",
+            &unit,
+            &format!("quorate-recorder@{}.service", config.cluster.machine),
+        ])?;
         text += &format!("{unit} was restarted with the store's secrets\n");
     }
     text += &fit_member(file, &config)?;
@@ -169,10 +173,8 @@ fn write_store(node_file: &Path, config: &Config, notice: &MoveNotice) -> Result
 
 /// The store that this node's member serves. `quorate db move` begins one before the machine is in it.
 pub fn store_of(config: &Config) -> Option<Url> {
-    let moves = Moves::of(config);
-    let announced = moves.next().and_then(|notice| moves.store(&notice).ok());
-    match (config.cluster.store.clone(), announced) {
-        (Store::Etcd(url), _) | (_, Some(Store::Etcd(url))) => Some(url),
-        _ => None,
+    match &config.cluster.store {
+        Store::Etcd(url) => Some(url.clone()),
+        _ => Some(super::target::announced(config).next()?.1),
     }
 }

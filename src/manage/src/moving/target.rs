@@ -12,6 +12,7 @@ use quorate_membership::moving::{Founder, Founding};
 use quorate_protocol::log::Head;
 use quorate_protocol::log::moving::{FILE_PREFIX, MoveNotice};
 use quorate_store::etcd::status::{self, MemberState};
+use quorate_store::etcd::url::Url;
 use quorate_store::member::{found_file, left_over};
 use quorate_store::postgres::url;
 use tokio::time::sleep;
@@ -90,13 +91,12 @@ impl Target {
             .map(|(_, it)| (it.name.clone(), it.peer))
             .collect();
         let store = Store::try_from(built_in::url(&nodes, witness)?).map_err(usage)?;
-        let (moves, Store::Etcd(url)) = (Moves::of(config), &store) else {
+        let Store::Etcd(url) = &store else {
             unreachable!("it is the URL of the built-in store")
         };
         // An earlier attempt may have begun a store with its key, which is no secret from the node.
-        let is_same = |next: &MoveNotice| matches!(moves.store(next), Ok(Store::Etcd(it)) if it.members == url.members);
-        let files = match moves.announced().into_iter().find(is_same) {
-            Some(next) => next.files.into_iter().filter(|it| it.0 == built_in::KEY).collect(),
+        let files = match announced(config).find(|it| it.1.members == url.members) {
+            Some((next, _)) => next.files.into_iter().filter(|it| it.0 == built_in::KEY).collect(),
             None if matches!(config.cluster.store, Store::Etcd(_)) => Vec::new(),
             None => {
                 let machine = &config.cluster.machine;
@@ -143,6 +143,22 @@ impl Target {
             signature: None,
         }
     }
+}
+
+/// The built-in stores that commands have announced: first the one that this host's member has files of, and then the newest.
+pub(super) fn announced(config: &Config) -> impl Iterator<Item = (MoveNotice, Url)> {
+    let moves = Moves::of(config);
+    let mut stores = Vec::from_iter(
+        moves
+            .announced()
+            .into_iter()
+            .filter_map(|notice| match moves.store(&notice) {
+                Ok(Store::Etcd(url)) => Some((notice, url)),
+                _ => None,
+            }),
+    );
+    stores.sort_by_cached_key(|it| left_over(&config.state_dir, &config.cluster.machine, Some(&it.1)).is_some());
+    stores.into_iter()
 }
 
 /// Creates an SQLite file for the node's user, unless it is there.

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use quorate_guest::copy::{Directory, Reached};
 use quorate_guest::recovery::{self, Found, Standing};
 use quorate_guest::settings::{Config, Files, Moves, Store};
@@ -143,10 +145,12 @@ async fn check(file: &Path, config: Config, log: [u8; 32], notice: MoveNotice) -
 /// A node that waits for its store learns where another one has gone.
 pub(super) async fn hear_of_move(config: &Config, log: &[u8; 32], notice: MoveNotice) {
     let (moves, own) = (Moves::of(config), &config.cluster.store);
-    let known = moves
-        .next()
-        .map(|it| it.after)
-        .max(moves.that_led_to(own).map(|it| it.after));
+    // A later notice of another store may be that of a command which has lost against this one.
+    let same = moves
+        .announced()
+        .into_iter()
+        .filter(|it| (&it.url, &it.files) == (&notice.url, &notice.files));
+    let known = same.chain(moves.that_led_to(own)).map(|it| it.after).max();
     let is_elsewhere = moves.store(&notice).is_ok_and(|store| store.id() != own.id());
     if is_elsewhere
         && Some(notice.after) > known
@@ -167,18 +171,31 @@ pub(super) async fn arrival(config: &Config, directory: &Directory, (genesis, re
         };
         (log.head().await.ok()?.term > notice.term).then_some(store)
     };
-    loop {
-        for notice in moves.announced() {
-            let Some(store) = open_store(&notice).await else {
-                continue;
-            };
-            info!(%store, "the machine has moved to another store");
-            if let Err(error) = moves.follow(&config.cluster.store, &notice) {
-                error!(%error, "the node cannot record its new store: set `store` in cluster.toml");
-            }
-            return store;
+    let pause = || {
+        tokio::time::sleep(if begun.elapsed() < OPENS_WITHIN {
+            LOOK_SOON
+        } else {
+            LOOK_EVERY
+        })
+    };
+    let opened = async |notice: MoveNotice| loop {
+        match open_store(&notice).await {
+            Some(store) => return (notice, store),
+            None => pause().await,
         }
-        let is_soon = begun.elapsed() < OPENS_WITHIN;
-        tokio::time::sleep(if is_soon { LOOK_SOON } else { LOOK_EVERY }).await;
+    };
+    let (notice, store) = loop {
+        // The store of an attempt that was given up does not answer, and must not hold up the others.
+        let announced = moves.announced();
+        let mut stores = FuturesUnordered::from_iter(announced.iter().cloned().map(&opened));
+        tokio::select! {
+            Some(found) = stores.next() => break found,
+            () = async { while moves.announced() == announced { pause().await } } => {}
+        }
+    };
+    info!(%store, "the machine has moved to another store");
+    if let Err(error) = moves.follow(&config.cluster.store, &notice) {
+        error!(%error, "the node cannot record its new store: set `store` in cluster.toml");
     }
+    store
 }

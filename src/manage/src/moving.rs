@@ -23,12 +23,14 @@ use super::{Exit, Failure};
 use crate::change::nodes::add_witness;
 use crate::change::{Change, ChangeOptions};
 use crate::report::progress;
-use crate::waiting::runtime;
+use crate::waiting::{poll, runtime};
 use target::Target;
 
 pub use finish::{Finished, finish, if_interrupted, on_witness, store_of};
 
 const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// A node follows another command's move within this time.
+const FOLLOWS_WITHIN: Duration = Duration::from_secs(1);
 
 /// The options of `quorate db move`.
 pub struct Move {
@@ -62,7 +64,7 @@ pub fn run(arguments: &Move, file: &Path, config: &Config) -> Result<Moved, Fail
     let _lock = super::recover::lock(config)?.ok_or(MoveError::Contended)?;
     let target = Target::named(&arguments.store, arguments.witness.as_ref(), file, config)?;
     let config = &with_witness(arguments, file, config, &target.store)?;
-    runtime()?.block_on(async {
+    let moved = runtime()?.block_on(async {
         let (store, entry, nodes) = match target.is(&config.cluster.store) {
             true => (config.cluster.store.clone(), None, Vec::new()),
             false => Present::open(config, arguments).await?.move_to(file, target).await?,
@@ -70,7 +72,23 @@ pub fn run(arguments: &Move, file: &Path, config: &Config) -> Result<Moved, Fail
         let absent = absent(config, &store, &nodes, arguments.time_limit).await;
         let (store, entry) = (store.to_string(), entry.map(|index| index.0));
         Ok(Moved { store, entry, absent })
-    })
+    });
+    moved.map_err(|failure| overtaken(file, config).unwrap_or(failure))
+}
+
+/// What to say in place of any failure if the machine leaves the store of `config` all the same.
+fn overtaken(file: &Path, config: &Config) -> Option<Failure> {
+    let elsewhere =
+        || Some(Config::in_force(file).ok()?.cluster.store).filter(|it| it.id() != config.cluster.store.id());
+    let what = format!(
+        "the machine has moved to {} meanwhile",
+        poll(FOLLOWS_WITHIN, elsewhere)?
+    );
+    Some(Failure::new(
+        Exit::Temporary,
+        what,
+        "run `quorate db move --finish` on each node's host",
+    ))
 }
 
 /// Gives the settings the witness that the `arguments` name for the `target`, unless its URL is enough.

@@ -118,7 +118,7 @@ fn fit_member(file: &Path, config: &Config) -> Result<String, Failure> {
         let _ = fs::remove_dir_all(&old); // if it stays, the next line says why
         fs::rename(&files, &old).map_err(at(&files))?;
         text += &format!(
-            "the former store's member is stopped; you may remove its files, {}\n",
+            "the member of a store that the machine is not in was stopped; you may remove its files, {}\n",
             old.display()
         );
     }

@@ -207,7 +207,7 @@ fn not_founded(machine: &str, other: Option<&String>) -> Failure {
     let (what, fix) = match other {
         Some(host) => (
             format!("another attempt has started a member of the new store on {host}, and has not begun the store"),
-            format!("run `systemctl stop {unit}` on {host}"),
+            format!("run `systemctl stop {unit}` on all other hosts"),
         ),
         None => (
             "this host's member of the new store does not answer".to_owned(),
@@ -217,6 +217,6 @@ fn not_founded(machine: &str, other: Option<&String>) -> Failure {
     Failure::new(
         Exit::Temporary,
         what,
-        format!("the machine stays where it is; {fix}, and run the command again on one host"),
+        format!("the machine stays where it is; {fix}, and run the command again on this host only"),
     )
 }

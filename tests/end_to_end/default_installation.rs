@@ -1,13 +1,14 @@
 //! What users install: three hosts on one switch, the built-in store, and Debian on a PC with x86-64-v3 and two vCPUs.
 
-use std::net::Ipv4Addr;
+use std::io::{Write, read_to_string};
+use std::net::{Ipv4Addr, Shutdown, TcpStream};
 
 use harness::lab::guests::{directory_client, in_default_guest};
 use harness::lab::{Lab, Setup, TIMEOUT, ip, python};
 use quorate::demo::mail::{BUCKET, once};
 use quorate::demo::s3::{self, S3};
-use quorate::demo::topology::node;
 use quorate::demo::topology::switch::{CLIENT, CLIENT_NIC, FLOATING};
+use quorate::demo::topology::{inside, node};
 use quorate::demo::transactions::{Client, MAIL, Transcript};
 
 use crate::debian::{ended_well, goes_on};
@@ -77,6 +78,33 @@ fn mail_outlives_a_host(lab: &mut Lab) {
     bring_back(lab, host);
 }
 
+/// The guest answers with the end of a gzip file, which has the checksum.
+fn uploads_in_short_gso_packets_arrive_whole(lab: &Lab) {
+    in_default_guest(
+        "busybox nc -ll -p 7 -e sh -c 'echo; gzip -1 | tail -c 8 | od -An -N4 -tx4' >/dev/null 2>&1 </dev/null & \
+         until busybox nc 127.0.0.1 7 </dev/null; do sleep 0.1; done",
+    );
+    let connect = |_| {
+        let stream = inside("client", || TcpStream::connect(lab.guest(7))).unwrap();
+        stream.set_nodelay(true).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+        stream.set_write_timeout(Some(TIMEOUT)).unwrap();
+        stream.peek(&mut [0]).unwrap();
+        stream
+    };
+    let (mut streams, data) = (Vec::from_iter((0..12).map(connect)), harness::bulk::payload(400_000));
+    for chunk in data.chunks(3000) {
+        streams.iter_mut().for_each(|stream| stream.write_all(chunk).unwrap());
+    }
+    for stream in streams {
+        stream.shutdown(Shutdown::Write).unwrap();
+        assert_eq!(
+            read_to_string(stream).unwrap().trim(),
+            format!("{:08x}", crc32fast::hash(&data))
+        );
+    }
+}
+
 /// Each time the host has the sequencer, etcd's leader and the guest's address.
 #[test]
 fn a_host_loses_its_power_under_an_ldap_connection_and_then_under_a_mail() {
@@ -87,6 +115,7 @@ fn a_host_loses_its_power_under_an_ldap_connection_and_then_under_a_mail() {
     harness::terminal::Terminal::open(&lab, lab.cluster.console_node(None).unwrap()).wait("quorate: boot complete");
     let hardware = in_default_guest("nproc; /lib64/ld-linux-x86-64.so.2 --help | grep -c 'x86-64-v3 (supported'");
     assert_eq!(hardware, "2\n1\n", "two vCPUs with x86-64-v3");
+    uploads_in_short_gso_packets_arrive_whole(&lab);
     directory_outlives_a_host(&mut lab);
     mail_outlives_a_host(&mut lab);
 }

@@ -196,11 +196,58 @@ fn a_busy_guest_with_many_clients_needs_a_third_of_the_entries_and_keeps_its_spe
         granted(&mut world, 1, |world| (0..100).for_each(|_| _ = world.input(sequencer))); // work for three seconds
         let before = (world.log.end().0, world.granted);
         for flow in (0..flows).cycle().take(2000) {
-            world.input_in_flow(sequencer, flow);
+            world.input_in_flow(sequencer, flow, 60);
             run(&mut world, 1);
         }
         (world.log.end().0 - before.0, world.granted - before.1)
     });
     println!("entries and instructions: {few:?}, {many:?}");
     assert!(3 * many.0 < few.0 && many.1 > few.1 * 95 / 100);
+}
+
+#[test]
+fn many_uploads_into_a_busy_guest_share_long_entries_and_nothing_stays_behind() {
+    let [few, many] = [4_u8, 16].map(|flows| {
+        let mut world = fast(6);
+        let sequencer = world.sequencer().expect("one sequences");
+        granted(&mut world, 1, |world| (0..100).for_each(|_| _ = world.input(sequencer)));
+        let before = world.log.end().0;
+        for _ in 0..500 {
+            (0..16).for_each(|flow| world.input_in_flow(sequencer, flow % flows, 2100));
+            run(&mut world, 2);
+        }
+        let entries = world.log.end().0 - before;
+        run(&mut world, 50);
+        assert_eq!(
+            world.replica(sequencer).map(|it| it.pending() - it.pending_control()),
+            Some(0)
+        );
+        entries
+    });
+    assert!(3 * many < few, "{many} and {few} entries");
+}
+
+#[test]
+fn clients_that_wait_for_the_log_share_their_commits_and_are_served_sooner() {
+    let [few, many] = [4_u8, 16].map(|flows| {
+        let mut world = fast(6);
+        world.log.latency_ns = 1500 * US;
+        world
+            .nodes()
+            .into_iter()
+            .for_each(|node| world.set_speed(node, 10 * FAST));
+        let (sequencer, before, mut sent) = (world.sequencer().expect("one sequences"), world.log.end().0, 0);
+        for _ in 0..100_000 {
+            if world.replica(sequencer).expect("it runs").pending() < 16 {
+                world.input_in_flow(sequencer, sent as u8 % flows, 60);
+                sent += 1;
+            }
+            world.run_until(world.now + 20 * US).expect("all invariants hold");
+        }
+        (sent, sent / (world.log.end().0 - before))
+    });
+    assert!(
+        many.0 > few.0 * 5 / 4 && many.1 >= few.1 * 3 / 2,
+        "requests, and those of an entry: {few:?}, {many:?}"
+    );
 }

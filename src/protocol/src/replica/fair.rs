@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use super::coalesce;
 use crate::log::Payload;
 
 /// So many queues there are: a sender that takes another port for each packet is many flows, but no more than these, and the others
@@ -60,6 +61,28 @@ impl Fair {
             }
         });
         flow.waiting.push_back(frame);
+    }
+
+    /// [Joins](coalesce) the IP packet of `frame` to the last one of its flow. Returns by how many bytes that has grown.
+    pub fn join(&mut self, frame: &Payload) -> Option<usize> {
+        let last = self.flows.get_mut(&flow_of(frame, false))?.waiting.back_mut()?;
+        let (
+            Payload::Frame {
+                nic,
+                proved: None,
+                bytes,
+            },
+            Payload::Frame {
+                nic: next_nic,
+                proved: None,
+                bytes: next,
+            },
+        ) = (last, frame)
+        else {
+            return None;
+        };
+        let before = bytes.len();
+        (nic == next_nic && coalesce::join(bytes, next)).then(|| bytes.len() - before)
     }
 
     /// Takes the frame whose turn it is, if that is wanted. A long one that is not does not hold up the short ones of other flows.

@@ -28,6 +28,7 @@ mod censorship;
 mod checkpoints;
 mod clock;
 pub mod cluster_state;
+mod coalesce;
 mod commit_notice;
 mod condition;
 mod confirmation;

@@ -205,6 +205,14 @@ impl Offers {
         if full || payload.check().is_err() {
             return Err(payload);
         }
+        // A bridged guest may pass the segments on, so it gets them as they were sent.
+        if matches!(payload, Payload::Frame { nic, .. } if !self.is_transparent(nic))
+            && let Some(grown_bytes) = self.frames_waiting.join(&payload)
+        {
+            self.frames.bytes += grown_bytes;
+            return Ok(());
+        }
+        let line = self.line(&payload);
         line.count += 1;
         line.bytes += bytes;
         match payload {
@@ -254,6 +262,7 @@ impl Offers {
     /// The log has a new entry.
     pub fn log_moved(&mut self, now_mono: Mono) {
         self.moved_at = now_mono;
+        self.crowd.note_entry(now_mono);
     }
 
     fn first_again_ns(&self) -> u64 {
@@ -278,7 +287,7 @@ impl Offers {
         if is_large || !is_bare_ack(packet_in(bytes, transparent)) {
             let flow = flow_of(payload, transparent);
             self.sparse.note(flow, is_large, now_mono);
-            self.crowd.note(flow, now_mono);
+            self.crowd.note(flow, is_large, now_mono);
         }
     }
 
@@ -286,6 +295,12 @@ impl Offers {
     #[must_use]
     pub fn has_bulk(&self, now_mono: Mono) -> bool {
         self.sparse.has_bulk(now_mono)
+    }
+
+    /// Whether a crowd sends in bulk, and nobody waits beside it.
+    #[must_use]
+    pub fn has_only_uploads(&self, now_mono: Mono) -> bool {
+        self.crowd.uploads(now_mono) && !self.sparse.is_active(now_mono)
     }
 
     /// The input `id` is in the log. Returns whether it is one of ours.

@@ -6,7 +6,7 @@ use super::pace::Share;
 use super::pipeline::{Pending, Pipeline};
 use super::roles::RoleState;
 use super::sequencer::{Due, Outlook};
-use super::{Action, Activity, Mono, PeerMessage, Readiness, Replica, cutover, grants, ns};
+use super::{Action, Activity, Mono, PeerMessage, Readiness, Replica, crowd, cutover, grants, ns};
 use crate::log::{Entry, Index, Input, NodeId, Offer, OfferSignature, Payload, Term};
 
 impl Replica {
@@ -122,6 +122,18 @@ impl Replica {
 
     /// Offer what waits to the sequencer, a peer or this node.
     pub(super) fn offer(&mut self, actions: &mut Vec<Action>) {
+        let is_due_anyway = matches!(&self.role_state, RoleState::Sequencer(own) if own.sequencer.has_urgent());
+        if !(is_due_anyway && self.holds_uploads()) {
+            self.offer_now(actions);
+        }
+    }
+
+    /// As a sequencer: its own frames wait until their entry is built, so that they can [grow](super::coalesce).
+    fn holds_uploads(&self) -> bool {
+        self.work.activity() == Activity::Busy && self.offers.has_only_uploads(self.now.mono)
+    }
+
+    fn offer_now(&mut self, actions: &mut Vec<Action>) {
         let may_offer = |(term, _): &(Term, NodeId)| cutover::may_offer_in(context!(self), &self.confirmation, *term);
         let Some((_, node)) = self.holder.sequencer().filter(may_offer) else {
             return;
@@ -194,12 +206,12 @@ impl Replica {
         if self.follower.has_cut_over() {
             return;
         }
-        while !cutover::may_be_cutting_over(context!(self), &self.role_state) && self.build_entry() {}
+        while !cutover::may_be_cutting_over(context!(self), &self.role_state) && self.build_entry(actions) {}
         self.ask_pending(actions);
     }
 
     /// Puts the next entry into the pipeline. False: it is not due, or there is no room.
-    fn build_entry(&mut self) -> bool {
+    fn build_entry(&mut self, actions: &mut Vec<Action>) -> bool {
         let Some(outlook) = self.outlook() else { return false };
         let RoleState::Sequencer(own) = &mut self.role_state else {
             return false;
@@ -212,6 +224,9 @@ impl Replica {
             }
             Due::WhenApplied => return false,
         };
+        if self.holds_uploads() {
+            self.offer_now(actions);
+        }
         let (id, membership) = (
             self.requests.append_id(&self.settings),
             self.roster.membership(context!(self)),
@@ -265,6 +280,12 @@ impl Replica {
             .stretch
             .done_after(self.follower.applied(), &self.work.steadiness, now);
         let rate = self.rate();
+        let (crowd_ns, gather_ns) = match activity {
+            _ if depth > 1 => (0, 0),
+            Activity::Busy if self.holds_uploads() => (crowd::UPLOAD_GRANT_NS, 0),
+            Activity::Busy => (self.offers.crowd.grant_ns(now), 0),
+            _ => (0, self.offers.crowd.gather_ns(self.latency.average_ns(), now)),
+        };
         Some(Outlook {
             now: self.now,
             end: until,
@@ -283,11 +304,8 @@ impl Replica {
             } else {
                 0
             },
-            crowd_ns: if depth == 1 && activity == Activity::Busy {
-                self.offers.crowd.grant_ns(now)
-            } else {
-                0
-            },
+            crowd_ns,
+            gather_ns,
             rate_min: self.work.lowest_rate(rate),
             cpus_per_core: self.settings.cpus_per_core,
             lead_ns_max: ns(self.settings.lead_max),

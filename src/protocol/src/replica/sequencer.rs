@@ -53,6 +53,8 @@ pub struct Outlook {
     pub steady_rate: u64,
     /// How long a [crowd](super::crowd) lets the grant be.
     pub crowd_ns: u64,
+    /// How long the entry may wait for more of that crowd.
+    pub gather_ns: u64,
     /// The lowest `rate` lately.
     pub rate_min: u64,
     /// How far an idle grant leads.
@@ -103,6 +105,10 @@ pub struct Sequencer {
     queue: Queue,
     /// So many of them cannot wait for an entry that is due anyway.
     queue_urgent: usize,
+    /// So many were in the last entry. Their clients send again when they have their answers.
+    built_urgent: usize,
+    /// For how many the next entry waits, and since when.
+    gathering: Option<(usize, Option<Mono>)>,
     pub stretch: Stretch,
     /// The appends under way.
     pub pipeline: Pipeline,
@@ -122,6 +128,8 @@ impl Sequencer {
             votes_urgent,
             queue: Queue::default(),
             queue_urgent: 0,
+            built_urgent: 0,
+            gathering: None,
             stretch: Stretch::new(now.mono),
             pipeline: Pipeline::default(),
             dropped: 0,
@@ -170,10 +178,26 @@ impl Sequencer {
         self.queue.bytes()
     }
 
+    /// Whether an input waits that makes an entry due.
+    #[must_use]
+    pub fn has_urgent(&self) -> bool {
+        self.queue_urgent > 0
+    }
+
     /// Nothing came in for the guest lately.
     #[must_use]
     pub fn is_quiet(&self, now_mono: Mono) -> bool {
         self.queue_urgent == 0 && now_mono.since(self.stretch.input_at) > grants::QUIET_NS
+    }
+
+    /// Since when inputs wait for the clients of the last entry. `None`: as many have come as that had.
+    fn gathers_since(&mut self, now: Mono) -> Option<Mono> {
+        let (expected, since) = self
+            .gathering
+            .get_or_insert((self.queue_urgent + self.built_urgent, None));
+        (1..*expected)
+            .contains(&self.queue_urgent)
+            .then(|| *since.get_or_insert(now))
     }
 
     /// When the next entry is due, if the pipeline has room (rule 4 of ARCHITECTURE.md).
@@ -204,8 +228,12 @@ impl Sequencer {
                 Due::Now(Purpose::Frozen)
             };
         }
+        let gathers_until = self.gathers_since(now.mono).map(|since| since + outlook.gather_ns);
         if self.queue_urgent > 0 || gateway {
             self.stretch.note_waiting(now.mono);
+            if let Some(at) = gathers_until.filter(|at| *at > now.mono && !gateway) {
+                return Due::At(at);
+            }
             return within(2000);
         }
         let end = outlook.end;
@@ -249,7 +277,9 @@ impl Sequencer {
         } else {
             NEAR_BYTES_MAX
         };
+        let waiting = self.queue_urgent;
         let (inputs, signatures) = self.dequeue(bytes_max.min(near_bytes_max), membership, outlook.now.mono);
+        (self.built_urgent, self.gathering) = (waiting - self.queue_urgent, None);
         if inputs.iter().any(|input| input.payload.is_for_guest()) {
             self.stretch.note_input(outlook.now.mono);
         }

@@ -280,10 +280,10 @@ impl World {
     }
 
     /// The same, which looks like IPv4 with the addresses of this `flow`.
-    pub fn input_in_flow(&mut self, node: NodeId, flow: u8) {
+    pub fn input_in_flow(&mut self, node: NodeId, flow: u8, length: usize) {
         self.numbers = (self.numbers | 0xff) + 0x46;
         let mut bytes = (NOISE | self.numbers).to_le_bytes().to_vec();
-        bytes.resize(60, flow);
+        bytes.resize(length, flow);
         self.deliver(node, Item::Event(Event::Local(Payload::frame(bytes))));
     }
 

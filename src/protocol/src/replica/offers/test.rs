@@ -231,3 +231,18 @@ fn only_the_very_offer_that_was_signed_is_recognized() {
     assert_eq!(offers.acknowledge(id(1), Mono(0)), Ok(true));
     assert!(offers.signed.is_empty());
 }
+
+#[test]
+fn packets_are_joined_until_they_have_a_number_and_leave_no_bytes_behind() {
+    let frame = |bytes| Payload::frame(crate::replica::coalesce::tests::packet(false, bytes));
+    let (mut offers, mut offered) = (offers(0), Vec::new());
+    for batch in [[0..3000, 3000..6000], [6000..9000, 12_000..15_000]] {
+        batch
+            .into_iter()
+            .for_each(|bytes| offers.push(frame(bytes)).expect("room"));
+        offered.extend(all(&mut offers, 0).into_iter().map(|input| input.payload));
+    }
+    assert!(offered == [0..6000, 6000..9000, 12_000..15_000].map(frame));
+    (1..=3).for_each(|sequence| assert_eq!(offers.acknowledge(id(sequence), Mono(MS)), Ok(true)));
+    assert_eq!((offers.len(), offers.frames.bytes), (0, 0));
+}

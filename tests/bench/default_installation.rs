@@ -1,4 +1,4 @@
-//! What the README installs: three hosts on one switch, the built-in store, and Debian on a PC with x86-64-v3 and two vCPUs.
+//! What the README installs: three hosts on one switch, the built-in store, and Debian on a PC with x86-64-v3 and one vCPU.
 //! Beside it stand the same cluster on one PostgreSQL server, and the same guest on plain QEMU.
 
 use std::net::Ipv4Addr;
@@ -21,7 +21,7 @@ use crate::throughput::{BYTES, CUBIC, SINKS, SOURCES, at, listen, pull, push};
 use crate::{Figures, apart};
 
 pub const BOARD: &str = "pc-x86-64";
-const CPUS: u8 = 2;
+const CPUS: u8 = 1;
 const STORES: [(&str, StoreKind); 2] = [("default", StoreKind::BuiltIn), ("pc_postgres", StoreKind::Postgres)];
 /// Each has new clusters and a new QEMU.
 const ROUNDS: usize = 3;

@@ -92,9 +92,7 @@ const GROUPS: &[(&str, Group)] = &[
     ("default", default_installation::measure),
     ("default_failover", default_installation::measure_failover),
     ("serving", serving::measure),
-    ("serving_release", serving::measure_beside_release),
     ("serving_held_out", serving::measure_held_out),
-    ("serving_smp", serving::measure_smp),
     ("gray", gray::measure),
     ("gray_silence", gray::measure_silences),
     ("gray_moves", gray::measure_moves),
@@ -183,7 +181,7 @@ fn measure(wanted: Option<&str>) -> Result<(), String> {
         ));
     }
     load(RESULTS)?; // a damaged file must not cost a measurement
-    let hardware = hardware::describe();
+    let hardware = format!("quorate {} on {}", env!("CARGO_PKG_VERSION"), hardware::describe());
     let (mut all, mut faults) = (Vec::new(), Vec::new());
     for (name, measure) in GROUPS.iter().filter(|(name, _)| wanted.contains(name)) {
         println!("{name}");
@@ -209,10 +207,12 @@ fn measure(wanted: Option<&str>) -> Result<(), String> {
     }
 }
 
-/// Groups that this host has not measured keep their published figures, and the hardware that gave them.
+/// Groups that this host has not measured keep their published figures, and the version and hardware that gave them.
 fn write_page() -> Result<(), String> {
-    let mut published = load(PUBLISHED)?;
-    published.take_groups(&load(RESULTS)?, page::groups(page::CATALOGUE));
+    let mut published = Results::default();
+    for name in [PUBLISHED, RESULTS] {
+        published.take_groups(&load(name)?, page::groups(page::CATALOGUE));
+    }
     let readme = std::fs::read_to_string(harness::source(README));
     let readme = readme.map_err(|error| format!("{README} cannot be read: {error}"))?;
     let page = page::render(page::CATALOGUE, &published)?;

@@ -56,11 +56,13 @@ const OVER_RELEASE: Ratio = ("cpu_over_release", "cpu_us", [Side::Installed, Sid
 const SECOND_VCPU: Ratio = ("speedup", "per_s", [Side::TwoVcpus, Side::OneNode]);
 
 pub fn measure(figures: &mut Figures) {
-    compare(figures, "serving", &LOADS, &[MANY, 1], &[OVER_HOST, OVER_QEMU]);
-}
-
-pub fn measure_beside_release(figures: &mut Figures) {
-    compare(figures, "serving_release", &LOADS, &[MANY], &[OVER_RELEASE]);
+    compare(
+        figures,
+        "serving",
+        &LOADS,
+        &[MANY, 1],
+        &[OVER_HOST, OVER_RELEASE, OVER_QEMU, SECOND_VCPU],
+    );
 }
 
 pub fn measure_held_out(figures: &mut Figures) {
@@ -73,15 +75,13 @@ pub fn measure_held_out(figures: &mut Figures) {
     );
 }
 
-pub fn measure_smp(figures: &mut Figures) {
-    compare(figures, "serving_smp", &LOADS, &[MANY], &[SECOND_VCPU]);
-}
-
 fn compare(figures: &mut Figures, group: &str, loads: &[Load], connections: &[u32], ratios: &[Ratio]) {
     // A part of a group is for profiling, and gives no figures.
     let only = std::env::var("QUORATE_BENCH_ONLY").unwrap_or_default();
     let is_wanted = |name: &str| only.is_empty() || only.split(',').any(|it| it == name);
-    let sides = Vec::from_iter(ratios.iter().flat_map(|it| it.2).filter(|it| is_wanted(it.name())));
+    let mut sides = Vec::from_iter(ratios.iter().flat_map(|it| it.2).filter(|it| is_wanted(it.name())));
+    sides.sort_unstable();
+    sides.dedup();
     let loads = Vec::from_iter(loads.iter().copied().filter(|it| is_wanted(it.0)));
     assert!(
         !sides.is_empty() && !loads.is_empty(),
@@ -92,6 +92,8 @@ fn compare(figures: &mut Figures, group: &str, loads: &[Load], connections: &[u3
     let measure = |round: &mut Figures| {
         for loads in loads.chunk_by(|one, other| is_bridged(one) == is_bridged(other)) {
             for side in &sides {
+                let is_only_for_ratio = [Side::Release, Side::TwoVcpus].contains(side);
+                let connections = if is_only_for_ratio { &[MANY] } else { connections };
                 apart(|| {
                     let mut running = guests.start(*side, is_bridged(&loads[0]));
                     for load in loads {

@@ -23,14 +23,15 @@ use crate::spent::Spent;
 
 const RELEASE: &str = "a07745f";
 
-#[derive(Clone, Copy, PartialEq)]
+/// They run in this order, in which those that are compared follow each other.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Side {
     Host,
-    Qemu,
     /// Three hosts, the built-in store, and a PC with one vCPU.
     Installed,
     /// The same with the program of [`RELEASE`].
     Release,
+    Qemu,
     OneNode,
     /// On one node.
     TwoVcpus,
@@ -38,7 +39,7 @@ pub enum Side {
 
 impl Side {
     pub fn name(self) -> &'static str {
-        ["host", "qemu", "installed", "release", "one_node", "two_vcpus"][self as usize]
+        ["host", "installed", "release", "qemu", "one_node", "two_vcpus"][self as usize]
     }
 }
 

@@ -17,12 +17,16 @@ const RELEASE: &str = "a07745f";
 const ROUNDS: usize = 3;
 const IDLE: Duration = Duration::from_secs(20);
 const AWAY: Duration = Duration::from_secs(30);
+/// A young guest still takes new memory, which can bring a checkpoint after ten seconds.
+const WATCHED_MIN: Duration = Duration::from_secs(90);
 const CHECKPOINT_WITHIN_S: u64 = 4000;
 
-/// A host's GB a day from now until the next checkpoint that comes by itself, and the seconds until then.
+/// A host's GB a day from now until a checkpoint comes by itself after [`WATCHED_MIN`], and the seconds until then.
 fn until_checkpoint(lab: &Lab) -> [f64; 2] {
     let newest = || lab.cluster.status(0).unwrap().checkpoint.map(|it| it.index);
-    let (first, before, begun) = (newest(), Spent::by(lab), Instant::now());
+    let (before, begun) = (Spent::by(lab), Instant::now());
+    sleep(WATCHED_MIN);
+    let first = newest();
     while newest() == first {
         assert!(begun.elapsed().as_secs() < CHECKPOINT_WITHIN_S, "no checkpoint comes");
         sleep(Duration::from_secs(1));

@@ -92,6 +92,7 @@ const GROUPS: &[(&str, Group)] = &[
     ("default", default_installation::measure),
     ("default_failover", default_installation::measure_failover),
     ("serving", serving::measure),
+    ("serving_single", serving::measure_single),
     ("serving_held_out", serving::measure_held_out),
     ("gray", gray::measure),
     ("gray_silence", gray::measure_silences),

@@ -56,13 +56,12 @@ const OVER_RELEASE: Ratio = ("cpu_over_release", "cpu_us", [Side::Installed, Sid
 const SECOND_VCPU: Ratio = ("speedup", "per_s", [Side::TwoVcpus, Side::OneNode]);
 
 pub fn measure(figures: &mut Figures) {
-    compare(
-        figures,
-        "serving",
-        &LOADS,
-        &[MANY, 1],
-        &[OVER_HOST, OVER_RELEASE, OVER_QEMU, SECOND_VCPU],
-    );
+    compare(figures, "serving", &LOADS, &[MANY, 1], &[OVER_HOST, OVER_RELEASE]);
+}
+
+/// One node, which has the host's cores for itself.
+pub fn measure_single(figures: &mut Figures) {
+    compare(figures, "serving_single", &LOADS, &[MANY, 1], &[OVER_QEMU, SECOND_VCPU]);
 }
 
 pub fn measure_held_out(figures: &mut Figures) {

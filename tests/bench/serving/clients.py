@@ -8,7 +8,6 @@ An empty line comes first, and another one when a client has logged in on all co
 import re
 import subprocess
 import sys
-import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
@@ -16,6 +15,8 @@ from contextlib import ExitStack
 work, load, address = sys.argv[1:4]
 connections, seconds, expected_per_s = map(int, sys.argv[4:])
 TIMEOUT_S = seconds + 120
+# A slow host needs half a minute for 32 logins to Samba, and smbclient's -t holds only after the login.
+LOGINS_AT_ONCE = 4
 
 
 def run(line):
@@ -76,14 +77,15 @@ def nginx():
 
 def samba(command):
     """Each connection copies a file of 1 MB again and again."""
-    connected = threading.Barrier(connections, begin, TIMEOUT_S)
     line = [work, "timeout", str(TIMEOUT_S), "stdbuf", "-oL", "smbclient", "-t", "100", "-U", "%", f"//{address}/share"]
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "text": True}
-    clients = [logouts.enter_context(subprocess.Popen(line, **pipes)) for _ in range(connections)]
+
+    def log_in(_):
+        client = logouts.enter_context(subprocess.Popen(line, **pipes))
+        assert "help" in (said := client.stdout.readline()), said
+        return client
 
     def copy(number, client):
-        assert "help" in (said := client.stdout.readline()), said
-        connected.wait()
         moments = [time.monotonic()]
         while moments[-1] - moments[0] < seconds:
             print(command.format(number), file=client.stdin, flush=True)
@@ -91,6 +93,9 @@ def samba(command):
             moments.append(time.monotonic())
         return moments
 
+    with ThreadPoolExecutor(LOGINS_AT_ONCE) as pool:
+        clients = list(pool.map(log_in, range(connections)))
+    begin()
     each = list(ThreadPoolExecutor(connections).map(copy, range(connections), clients))
     times = [it[at] - it[at - 1] for it in each for at in range(1, len(it))]
     return len(times), len(times) / (max(map(max, each)) - min(map(min, each))), p99(times) * 1000

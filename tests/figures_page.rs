@@ -163,13 +163,13 @@ fn the_page_has_a_row_for_each_figure_with_method_and_hardware() {
     let [goal, guard] = bounds::verdicts("native_ratio_geomean", 1236.0);
     assert!(goal.ends_with(": missed") && guard.ends_with(": broken"));
     let expected = format!(
-        "- Hardware: host A.\n{head}| slowdown | none | arm64 | 1240 times | {goal} | {guard} |\n\nMethod (group `native`, noise 2 %): 5 rounds.\n\n\
+        "- All figures were measured with host A.\n{head}| slowdown | none | arm64 | 1240 times | {goal} | {guard} |\n\nMethod (group `native`, noise 2 %): 5 rounds.\n\n\
          {head}| echo | SQLite | PC | 0.568 ms |  |  |\n| append | built-in | PC | 0.3 ms |  |  |\n"
     );
     assert_eq!(page::render(CATALOGUE, &results).unwrap(), expected);
     results.replace_group("echo", "host B", &echo);
     let page = page::render(CATALOGUE, &results).unwrap();
-    assert!(page.starts_with("- Hardware of `native`: host A.\n- Hardware of `echo`: host B.\n"));
+    assert!(page.starts_with("- `native`: measured with host A.\n- `echo`: measured with host B.\n"));
 }
 
 #[test]

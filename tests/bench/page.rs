@@ -8,7 +8,7 @@
 //! | a line `@on STORE; BOARD` | nothing; the rows below it, up to the next group, were measured with these |
 //! | a line `= KEY; UNIT; NAME` | a row with the figure's name, store, board, value, goal and guard |
 //! | a line `@method TEXT` | a paragraph with the text, the group's name and its noise |
-//! | a line `@hardware` | the hosts on which the groups ran |
+//! | a line `@hardware` | the versions and the hosts with which the groups ran |
 //! | `{KEY}` in a text or a name | the value of this key, such as a number of rounds |
 
 use std::collections::BTreeMap;
@@ -138,8 +138,8 @@ fn hardware(catalogue: &str, results: &Results) -> String {
             .push(group);
     }
     let line = |(host, groups): (&&str, &Vec<&str>)| match hosts.len() {
-        1 => format!("- Hardware: {host}."),
-        _ => format!("- Hardware of `{}`: {host}.", groups.join("`, `")),
+        1 => format!("- All figures were measured with {host}."),
+        _ => format!("- `{}`: measured with {host}.", groups.join("`, `")),
     };
     hosts.iter().map(line).collect::<Vec<_>>().join("\n")
 }

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use harness::lab::{Lab, Setup, StoreKind};
 use quorate::demo::client::{Conversation, Pace};
+use quorate::demo::topology::{inside, node};
 use quorate::store::etcd::status::MemberState;
 use quorate::store::{self, Missing, Store};
 
@@ -113,15 +114,19 @@ fn long_entries_reach_a_node_through_its_member_or_else_through_its_link() {
     const BYTES: u64 = 4_000_000;
     let Some(lab) = start(ON_NODES) else { return };
     settle(&lab);
-    let (host, data) = (lab.gather_roles(), bulk::payload(60_000));
-    let follower = (host + 1) % 3;
-    let socket = quorate::demo::topology::inside("client", || std::net::UdpSocket::bind("0.0.0.0:0")).unwrap();
-    // How many of the log's bytes come through the link, and whether the node reads the store for only few entries.
-    let linked_percent = || {
+    let data = bulk::payload(60_000);
+    // On a busy host, the roles move by themselves.
+    let without_role = || {
+        let roles = [lab.sequencer(), lab.speaker()];
+        (0..3).find(|index| !roles.contains(index)).unwrap()
+    };
+    let socket = inside("client", || std::net::UdpSocket::bind("0.0.0.0:0")).unwrap();
+    // What comes through the node's links, and what its host receives in all, over the log's bytes.
+    let percents = |follower: usize| {
         let counts = || {
             let status = lab.cluster.status(follower).unwrap();
             let linked = status.peers.iter().map(|it| it.traffic.bytes_in).sum();
-            [status.log_bytes, linked, status.statements, status.committed]
+            [status.log_bytes, linked, received_bytes(follower)]
         };
         let before = counts();
         lab.wait("long entries", || {
@@ -129,17 +134,33 @@ fn long_entries_reach_a_node_through_its_member_or_else_through_its_link() {
             counts()[0] > before[0] + BYTES
         });
         let after = counts();
-        let [logged, linked, statements, entries] = std::array::from_fn(|at| after[at] - before[at]);
-        (100 * linked / logged, 3 * statements < entries)
+        let [logged, linked, received] = std::array::from_fn(|at| after[at] - before[at]);
+        eprintln!("logged {logged}, linked {linked}, received {received}");
+        (100 * linked / logged, 100 * received / logged)
     };
-    lab.wait("short notices", || matches!(linked_percent(), (..50, true)));
-    let payloads = lab.cluster.node_directory(follower).join("test.store/payloads");
-    lab.wait("a member that takes no payload", || {
-        let _ = fs::remove_dir_all(&payloads); // the member may make it again
-        fs::write(&payloads, "no directory").is_ok()
+    // A second copy of each entry would make it 200 %, to which heartbeats and etcd add more.
+    lab.wait("short notices", || matches!(percents(without_role()), (..50, 80..190)));
+    lab.wait("whole notices", || {
+        let follower = without_role();
+        let payloads = lab.cluster.node_directory(follower).join("test.store/payloads");
+        lab.wait("a member that takes no payload", || {
+            let _ = fs::remove_dir_all(&payloads); // the member may make it again
+            fs::write(&payloads, "no directory").is_ok()
+        });
+        let (linked, _) = percents(follower);
+        fs::remove_file(&payloads).unwrap();
+        linked > 80
     });
-    lab.wait("whole notices", || linked_percent().0 > 80);
     lab.assert_digests_equal();
+}
+
+/// By all interfaces of a host. Its loopback interface counts what the node reads from its member's service.
+fn received_bytes(index: usize) -> u64 {
+    let table = inside(&node(index), || fs::read_to_string("/proc/thread-self/net/dev")).unwrap();
+    let counters = table.lines().filter_map(|line| line.split_once(':'));
+    counters
+        .map(|(_, numbers)| numbers.split_whitespace().next().unwrap().parse::<u64>().unwrap())
+        .sum()
 }
 
 fn rows(lab: &Lab, index: usize, table: &str) -> i64 {

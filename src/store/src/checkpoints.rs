@@ -190,6 +190,7 @@ pub struct Frame {
     /// Received, or sent.
     pub received: bool,
     /// Packet or frame as it crossed the edge.
+    #[serde(with = "quorate_protocol::log::octets")]
     pub bytes: Vec<u8>,
 }
 

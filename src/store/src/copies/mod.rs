@@ -76,6 +76,7 @@ pub struct Listing {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Details {
     /// Compressed with zstd.
+    #[serde(with = "quorate_protocol::log::octets")]
     pub description: Vec<u8>,
     pub readable: Readable,
 }

@@ -10,7 +10,7 @@ use super::fair::QUEUES;
 const FLOWS_MIN: u32 = 8;
 const LATELY_NS: u64 = 1_000_000_000;
 /// A longer pause of a flow counts as this one.
-const CYCLE_NS_MAX: u64 = 100_000_000;
+const CYCLE_NS_MAX: u64 = 200_000_000;
 /// A cycle spans at least so many grants. A client that waits only for the log needs fewer, so it makes them shorter and shorter.
 const GRANTS_PER_CYCLE: u64 = 4;
 /// Clients wait mostly for the log if their cycle is no longer than so many appends.
@@ -112,6 +112,7 @@ impl Crowd {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::replica::grants::BUSY_NS_LIMITS;
 
     const MS: u64 = 1_000_000;
 
@@ -125,7 +126,7 @@ mod tests {
     #[test]
     fn only_many_flows_that_come_back_are_a_crowd() {
         assert_eq!(grants_ms(|number| number % 32), [16, 0]);
-        assert_eq!(grants_ms(|number| number % 400), [25, 0]);
+        assert_eq!(grants_ms(|number| number % 400), [50, 0]);
         assert_eq!(grants_ms(|number| number % 7), [0, 0]);
         assert_eq!(grants_ms(|number| number % QUEUES), [0, 0]);
     }
@@ -158,7 +159,7 @@ mod tests {
     #[test]
     fn a_hurried_client_outweighs_idle_ones() {
         let flow_of = |number: u64| if number % 25 == 12 { 1 + number / 25 % 16 } else { 0 };
-        assert_eq!(grants_ms(flow_of), [1, 0]);
+        assert_eq!(grants_ms(flow_of), [BUSY_NS_LIMITS.0 / MS, 0]);
     }
 
     #[test]

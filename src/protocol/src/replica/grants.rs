@@ -120,8 +120,11 @@ pub fn busy_ns(rate: u64, between: Between, quiet: bool) -> u64 {
 }
 
 /// Below [`GRANT_RATE_MIN`], a grant takes longer than its time. This is the time of one that takes `busy_ns`, or of the shortest one.
-pub(super) fn for_slow_guest(rate: u64, busy_ns: u64) -> u64 {
-    (busy_ns * rate.min(GRANT_RATE_MIN) / GRANT_RATE_MIN).max(BUSY_NS_LIMITS.0)
+/// Where appends are slow, it takes two of them, because the guest would otherwise wait for each.
+pub(super) fn for_slow_guest(rate: u64, busy_ns: u64, between: Between) -> u64 {
+    let takes_ns = busy_ns.max(between.usual_ns.saturating_mul(2));
+    let time_ns = takes_ns.saturating_mul(rate.min(GRANT_RATE_MIN)) / GRANT_RATE_MIN;
+    time_ns.min(busy_ns).max(BUSY_NS_LIMITS.0)
 }
 
 /// Instructions that take `duration_ns` at `rate` a second.
@@ -222,8 +225,9 @@ pub fn grant(situation: &Situation) -> Grant {
 
 /// The instructions that a grant needs besides its own to last for `crowd_ns`. The guest's clock leads by up to two such grants.
 pub(super) fn more_for_crowd(situation: &Situation, crowd_ns: u64) -> u64 {
-    let wanted = ticks(situation.rate, crowd_ns.min(situation.lead_ns_max / 2));
-    wanted.min(QUIET_TICKS_MAX).saturating_sub(grant(situation).ticks)
+    let most = ticks(situation.rate.max(GRANT_RATE_MIN), situation.lead_ns_max / 2).min(QUIET_TICKS_MAX);
+    let wanted = ticks(situation.rate, crowd_ns).min(most);
+    wanted.saturating_sub(grant(situation).ticks)
 }
 
 /// [`grant`] with up to so many `more` instructions, and how many it has got.
@@ -316,6 +320,35 @@ mod tests {
         for fast in [2_000_000_000, RATE_LIMITS.1] {
             assert_eq!(ticks(fast, busy_ns(fast, close(0), true)), QUIET_TICKS_MAX);
         }
+    }
+
+    #[test]
+    fn the_grant_of_a_slow_guest_takes_two_appends_even_if_these_are_slow() {
+        let takes_ms = |rate, append_ms: u64| {
+            let between = close(append_ms * MS);
+            takes_ns(rate, for_slow_guest(rate, busy_ns(rate, between, false), between)) / MS
+        };
+        assert_eq!([5, 15, 1000].map(|ms| takes_ms(50_000_000, ms)), [10, 30, 40]);
+        assert_eq!([5, 15, 1000].map(|ms| takes_ms(GRANT_RATE_MIN, ms)), [10; 3]);
+    }
+
+    #[test]
+    fn a_crowd_lengthens_a_grant_within_the_lead_of_the_clock() {
+        let stretched_ms = |rate| {
+            let situation = Situation {
+                cpus_per_core: 1,
+                purpose: Purpose::Work,
+                end: AgreedTime(0),
+                now: AgreedTime(0),
+                rate,
+                rate_min: rate,
+                busy_ns: 2 * MS,
+                lead_ns_max: 50 * MS,
+            };
+            let (grant, _) = stretched(&situation, more_for_crowd(&situation, 50 * MS));
+            (duration_ns(rate, grant.ticks) / MS, grant.until.0 / MS)
+        };
+        assert_eq!([40_000_000, GRANT_RATE_MIN].map(stretched_ms), [(50, 10), (25, 25)]);
     }
 
     #[test]

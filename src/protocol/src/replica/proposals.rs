@@ -51,7 +51,7 @@ impl Replica {
         };
         let busy_ns = grants::busy_ns(rate, between, own.sequencer.is_quiet(self.now.mono));
         if self.work.activity() == Activity::Busy && depth == 1 {
-            grants::for_slow_guest(rate, busy_ns)
+            grants::for_slow_guest(rate, busy_ns, between)
         } else {
             busy_ns
         }

@@ -150,7 +150,9 @@ fn the_page_and_the_readme_have_the_published_figures() {
     assert!(!page.contains(": broken"), "a published figure breaks its guard");
     for part in include_str!("bench/headline.txt").split('{').skip(1) {
         let (key, _) = part.split_once('}').unwrap();
-        assert!(page::CATALOGUE.contains(&format!("= {key};")), "the page lacks {key}");
+        let places = [format!("= {key};"), format!("| {{{key}}} ")];
+        let is_shown = places.iter().any(|it| page::CATALOGUE.contains(it));
+        assert!(is_shown, "the page lacks {key}");
     }
 }
 

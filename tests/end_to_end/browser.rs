@@ -24,6 +24,8 @@ pub struct Browser {
     process: Child,
     messages: Receiver<Value>,
     calls: Cell<u64>,
+    /// The whole answer to the last call, which says why that has failed.
+    answer: RefCell<Value>,
     /// What scripts threw and nobody caught.
     pub exceptions: RefCell<Vec<String>>,
     _profile: tempfile::TempDir,
@@ -50,6 +52,7 @@ impl Browser {
             process,
             messages,
             calls: Cell::new(0),
+            answer: RefCell::default(),
             exceptions: RefCell::default(),
             _profile: profile,
         }
@@ -87,7 +90,9 @@ impl Browser {
             let message = self.messages.recv_timeout(TIMEOUT);
             let message = message.unwrap_or_else(|error| panic!("Chromium (tests/install test), {call}: {error}"));
             if message["id"] == call["id"] {
-                return message["result"].clone();
+                let result = message["result"].clone();
+                self.answer.replace(message);
+                return result;
             }
             if message["method"] == "Runtime.exceptionThrown" {
                 self.exceptions.borrow_mut().push(message["params"].to_string());
@@ -130,11 +135,9 @@ impl Page<'_> {
         while !condition() {
             if start.elapsed() > TIMEOUT {
                 self.photograph("failure");
-                panic!(
-                    "waited for {what}\n{}\n{:?}",
-                    self.text("body"),
-                    self.browser.exceptions
-                );
+                self.text("body");
+                let Browser { answer, exceptions, .. } = self.browser;
+                panic!("waited for {what}\nthe page: {}\n{exceptions:?}", answer.borrow());
             }
             std::thread::sleep(Duration::from_millis(50));
         }

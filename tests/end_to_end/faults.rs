@@ -5,9 +5,10 @@ use std::thread::scope;
 use std::time::{Duration, Instant};
 
 use harness::lab::{Lab, Setup, StoreKind, TIMEOUT, guest, rounds};
+use harness::network::interface_counters;
 use quorate::admin::NodeRole;
 use quorate::demo::client::{Conversation, Transcript};
-use quorate::demo::topology::{inside, node};
+use quorate::demo::topology::node;
 use quorate::replica::Readiness;
 
 use harness::bulk;
@@ -165,14 +166,7 @@ fn uplink_cut_and_mended() {
 
 /// Frames that ever left node `index` through its TAP, as its kernel counts them.
 fn frames_out(index: usize) -> u64 {
-    let table = inside(&node(index), || std::fs::read_to_string("/proc/thread-self/net/dev")).unwrap();
-    let line = table.lines().find_map(|line| line.trim().strip_prefix("vm0:"));
-    let numbers: Vec<u64> = line
-        .unwrap()
-        .split_whitespace()
-        .map(|text| text.parse().unwrap())
-        .collect();
-    numbers[1] // received packets: what came out of the TAP
+    interface_counters(&node(index))["vm0"][1] // received packets: what came out of the TAP
 }
 
 /// What a node knew of the log counts for `confirm_max_ms`, 1.5 s.

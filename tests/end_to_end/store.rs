@@ -4,6 +4,7 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use harness::lab::{Lab, Setup, StoreKind};
+use harness::network::interface_counters;
 use quorate::demo::client::{Conversation, Pace};
 use quorate::demo::topology::{inside, node};
 use quorate::store::etcd::status::MemberState;
@@ -116,10 +117,7 @@ fn long_entries_reach_a_node_through_its_member_or_else_through_its_link() {
     settle(&lab);
     let data = bulk::payload(60_000);
     // On a busy host, the roles move by themselves.
-    let without_role = || {
-        let roles = [lab.sequencer(), lab.speaker()];
-        (0..3).find(|index| !roles.contains(index)).unwrap()
-    };
+    let without_role = || lab.follower(Some(lab.speaker()));
     let socket = inside("client", || std::net::UdpSocket::bind("0.0.0.0:0")).unwrap();
     // What comes through the node's links, and what its host receives in all, over the log's bytes.
     let percents = |follower: usize| {
@@ -156,10 +154,9 @@ fn long_entries_reach_a_node_through_its_member_or_else_through_its_link() {
 
 /// By all interfaces of a host. Its loopback interface counts what the node reads from its member's service.
 fn received_bytes(index: usize) -> u64 {
-    let table = inside(&node(index), || fs::read_to_string("/proc/thread-self/net/dev")).unwrap();
-    let counters = table.lines().filter_map(|line| line.split_once(':'));
-    counters
-        .map(|(_, numbers)| numbers.split_whitespace().next().unwrap().parse::<u64>().unwrap())
+    interface_counters(&node(index))
+        .values()
+        .map(|columns| columns[0])
         .sum()
 }
 

@@ -9,6 +9,7 @@
 //! The routers choose a host by addresses. By ports, Linux uses the hash that a packet brings along from the client's socket, which
 //! changes with each retransmission: the client would leave a dead host by itself, as it never does outside.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
@@ -244,17 +245,20 @@ pub fn set_silent(layout: Layout, host: &str, silent: bool) {
     }
 }
 
+/// The columns of `/proc/net/dev` for each interface of a namespace.
+pub fn interface_counters(namespace: &str) -> BTreeMap<String, Vec<u64>> {
+    let table = quorate::demo::topology::inside(namespace, || std::fs::read_to_string("/proc/thread-self/net/dev"));
+    let columns = |numbers: &str| numbers.split_whitespace().map(|it| it.parse().unwrap()).collect();
+    let table = table.unwrap();
+    let rows = table.lines().filter_map(|line| line.split_once(':'));
+    rows.map(|(name, numbers)| (name.trim().to_owned(), columns(numbers)))
+        .collect()
+}
+
 /// Packets that went to each host by each uplink.
 fn counters() -> Vec<((&'static str, &'static str), u64)> {
-    let table = quorate::demo::topology::inside("switch", || {
-        std::fs::read_to_string("/proc/thread-self/net/dev").unwrap()
-    });
-    let sent = |port: String| -> u64 {
-        let line = table
-            .lines()
-            .find_map(|line| line.trim().strip_prefix(&format!("{port}:")));
-        line.map_or(0, |line| line.split_whitespace().nth(9).unwrap().parse().unwrap())
-    };
+    let table = interface_counters("switch");
+    let sent = |port: String| table.get(&port).map_or(0, |columns| columns[9]);
     let ports = HOSTS.iter().flat_map(|host| ["up1", "up2"].map(|nic| (*host, nic)));
     ports
         .map(|(host, nic)| ((host, nic), sent(format!("{host}-{nic}"))))

@@ -24,8 +24,6 @@ pub struct Browser {
     process: Child,
     messages: Receiver<Value>,
     calls: Cell<u64>,
-    /// The whole answer to the last call, which says why that has failed.
-    answer: RefCell<Value>,
     /// What scripts threw and nobody caught.
     pub exceptions: RefCell<Vec<String>>,
     _profile: tempfile::TempDir,
@@ -52,7 +50,6 @@ impl Browser {
             process,
             messages,
             calls: Cell::new(0),
-            answer: RefCell::default(),
             exceptions: RefCell::default(),
             _profile: profile,
         }
@@ -82,7 +79,12 @@ impl Browser {
     }
 
     /// Null if it fails, as it does while a page loads.
-    fn call(&self, mut call: Value) -> Value {
+    fn call(&self, call: Value) -> Value {
+        self.answer(call)["result"].take()
+    }
+
+    /// The whole answer, which says why a call has failed.
+    fn answer(&self, mut call: Value) -> Value {
         call["id"] = self.calls.replace(self.calls.get() + 1).into();
         let mut pipe = self.process.stdin.as_ref().unwrap();
         pipe.write_all(format!("{call}\0").as_bytes()).unwrap();
@@ -90,9 +92,7 @@ impl Browser {
             let message = self.messages.recv_timeout(TIMEOUT);
             let message = message.unwrap_or_else(|error| panic!("Chromium (tests/install test), {call}: {error}"));
             if message["id"] == call["id"] {
-                let result = message["result"].clone();
-                self.answer.replace(message);
-                return result;
+                return message;
             }
             if message["method"] == "Runtime.exceptionThrown" {
                 self.exceptions.borrow_mut().push(message["params"].to_string());
@@ -135,9 +135,11 @@ impl Page<'_> {
         while !condition() {
             if start.elapsed() > TIMEOUT {
                 self.photograph("failure");
-                self.text("body");
-                let Browser { answer, exceptions, .. } = self.browser;
-                panic!("waited for {what}\nthe page: {}\n{exceptions:?}", answer.borrow());
+                let expression = "[$('body').checkVisibility(), $('body').innerText].join()";
+                let params = json!({ "expression": expression, "includeCommandLineAPI": true });
+                let call = json!({ "method": "Runtime.evaluate", "params": params, "sessionId": self.session });
+                let (page, exceptions) = (self.browser.answer(call), &self.browser.exceptions);
+                panic!("waited for {what}\nthe page: {page}\n{exceptions:?}");
             }
             std::thread::sleep(Duration::from_millis(50));
         }

@@ -204,13 +204,18 @@ fn only_a_valid_token_opens_the_console() {
     assert!(!page.text("#serial").contains("forbidden"));
     assert!(lab.log(0).contains("for bob)"), "{}", lab.log(0));
 
-    // A node lies once, and the page recovers.
+    // A node lies once, and the page recovers. Its requests take so long that the node's reports cross them.
+    page.value(
+        "{ const { send } = WebSocket.prototype;
+           WebSocket.prototype.send = function (bytes) { setTimeout(() => send.call(this, bytes), 600) } }",
+    );
     for (number, lie) in (0..).zip(["seen = 1e300", "seen = told.status.committed = 9e15", "status = {}"]) {
         page.value(&format!("{{ const parse = JSON.parse; window.lied = false; JSON.parse = text => {{ const told = parse(text);
             if (told.status && !lied) {{ told.{lie}; lied = true }} return told }}; window.repent = () => JSON.parse = parse }}"));
         page.wait_for("the lie", || page.value("lied && !!repent()") == true);
         own.type_in(&format!("echo lie{number}\r"));
         page.shows("#serial", &format!("\nlie{number}"));
+        assert!(page.text("#serial").contains("\nallowed"), "{lie} has cost output");
     }
 
     page.call("Page.reload", json!({}));

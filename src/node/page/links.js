@@ -1,6 +1,6 @@
 // The page has a link to every node, and uses one. So a move needs no handshake, and a node that the browser cannot reach shows
 // before it is needed. The other end is console.rs.
-import { Purpose, abandon, connect, pack } from "./wire.js";
+import { Purpose, abandon, connect, pack, varint } from "./wire.js";
 
 /** `Request` in console.rs. */
 export const Wish = { serial: 0, order: 1 };
@@ -24,6 +24,8 @@ class Link {
   refusal = null;
   #socket = null;
   #heardAt = -Infinity;
+  /** Requests for serial output whose mark has not come yet. Nodes before 0.4.0 send none. */
+  #unmarked = 0;
 
   constructor(name, url, token, tell) {
     Object.assign(this, { name, url, token, tell });
@@ -39,6 +41,17 @@ class Link {
     if (this.report && this.#socket.readyState === WebSocket.OPEN) this.#socket.send(pack(message));
   }
 
+  /** Asks for the serial output after this entry; null: for no more of it. */
+  askForSerial(after) {
+    if (this.report && this.welcome.marks_serial) this.#unmarked++;
+    this.send(Wish.serial, after === null ? 0 : [1, varint(after)]);
+  }
+
+  /** Whether the output that comes now answers an earlier request. To follow it would skip what the last one has asked for. */
+  get hasStaleSerial() {
+    return this.#unmarked > 0;
+  }
+
   maintain() {
     if (performance.now() - this.#heardAt < (this.#socket ? DEAD_MS : RETRY_MS)) return;
     this.#close();
@@ -49,6 +62,7 @@ class Link {
   #close() {
     abandon(this.#socket);
     this.#socket = this.report = null;
+    this.#unmarked = 0;
     this.#heardAt = performance.now();
     this.tell(this, {});
   }
@@ -59,6 +73,7 @@ class Link {
     if (message.status && !(this.welcome && isSound(message))) return this.#close();
     this.refusal = typeof message.refused === "string" ? message.refused : null;
     if (message.welcome) this.welcome = message.welcome;
+    if (message.serial_mark) this.#unmarked--;
     if ("recorded" in message) this.recorded = message.recorded && { ...this.recorded, ...message.recorded };
     if (message.status) this.report = message;
     this.tell(this, message);

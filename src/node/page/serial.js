@@ -1,8 +1,7 @@
 // The serial console, now and as it was.
 import { Terminal } from "@xterm/xterm";
 import { byId } from "./dom.js";
-import { Wish } from "./links.js";
-import { list, pack, utf8, varint } from "./wire.js";
+import { list, pack, utf8 } from "./wire.js";
 
 /** `Act::Type` for port 0. */
 const TYPED = { itemsMax: 1024, encode: (bytes) => [0, 0, list(bytes)] };
@@ -60,13 +59,14 @@ export class Serial {
   }
 
   move(from, to) {
-    from?.send(Wish.serial, 0);
+    from?.askForSerial(null);
     this.#link = to;
-    to?.send(Wish.serial, 1, varint(this.#seen));
+    to?.askForSerial(this.#seen);
   }
 
   /** A message of the node in use; see `frame` in console.rs. */
   hear({ serial, status, seen }) {
+    if (this.#link?.hasStaleSerial) return;
     if (status?.state === "ready" && this.#seen > status.committed + BEHIND_MAX) {
       // The node before has lied, or the database has lost entries: begin again with what this node has.
       [this.#seen, this.#kept, this.#keptBytes] = [0, [], 0];

@@ -30,7 +30,7 @@ const NS_PER_BYTE: u64 = 1000;
 /// What a page sends.
 #[derive(Debug, Deserialize)]
 enum Request {
-    /// Serial output after this entry, or no more of it.
+    /// Serial output after this entry, or no more of it. A mark divides the answers to the last request from those to this one.
     Serial(Option<Index>),
     /// Without its pass: that is the one of the login.
     Order(Box<Order>),
@@ -47,7 +47,9 @@ pub(super) async fn serve<H: Host>(socket: &mut Socket, pass: &Pass, site: &Site
         ..
     } = &pass.terms;
     let terms = json!({ "name": name, "expires_s": expires_s, "may_type": may_type, "rights": rights });
-    let welcome = json!({ "terms": terms, "past_s": site.settings.past_s, "began_ms": began_ms, "seats": seats });
+    let welcome = json!({
+        "terms": terms, "past_s": site.settings.past_s, "began_ms": began_ms, "seats": seats, "marks_serial": true,
+    });
     socket.say(json!({ "welcome": welcome })).await?;
     let mut reports = interval(REPORT_EVERY);
     reports.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -81,7 +83,10 @@ pub(super) async fn serve<H: Host>(socket: &mut Socket, pass: &Pass, site: &Site
                 socket.send(frame(&piece, has_gap)).await?;
             }
             request = socket.receive(), if waiting.is_none() => match request? {
-                Request::Serial(after) => seen = after,
+                Request::Serial(after) => {
+                    seen = after;
+                    socket.say(json!({ "serial_mark": true })).await?;
+                }
                 Request::Order(order) => {
                     let order = waiting.insert(checked(order, pass).ok_or(End::Closed)?);
                     offer_at = site.allowances.spend(pass.id(), order.encoded_bytes_max(), Instant::now());

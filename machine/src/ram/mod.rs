@@ -29,6 +29,9 @@ use std::sync::Arc;
 /// Unit in which memory is saved, digested and mapped.
 pub const PAGE_BYTES: usize = 4096;
 
+/// A block of this size can hold a server, whose processes miss the host's TLB after each switch. Smaller ones are mostly untouched.
+const HUGE_PAGES_FROM_BYTES: usize = 256 << 20;
+
 const PAGEMAP_ENTRY_BYTES: usize = 8;
 /// In one read.
 const PAGEMAP_ENTRIES_MAX: usize = 8192;
@@ -161,7 +164,7 @@ impl Ram {
             std::fs::read_to_string("/sys/kernel/mm/transparent_hugepage/enabled")
                 .is_ok_and(|it| it.contains("[madvise]"))
         });
-        if self.length > 512 << 20 && *ON_REQUEST {
+        if self.length >= HUGE_PAGES_FROM_BYTES && *ON_REQUEST {
             // SAFETY: as below.
             unsafe { libc::madvise(self.as_ptr().cast(), self.length, libc::MADV_HUGEPAGE) };
         }

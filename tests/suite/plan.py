@@ -15,8 +15,8 @@ COSTS = recorded()
 SLOTS = 20
 SLOTS_MIN = 5
 SLOTS_OF_A_CORE = 8
-# On the host of costs.txt. A slow one takes twice as long.
-SLICE_S = 150
+# On the host of costs.txt. A slow one takes nearly three times as long.
+SLICE_S = 90
 # Of a slow test that costs.txt lacks.
 UNKNOWN = Cost(120, 200)
 

@@ -147,7 +147,10 @@ fn check_cpus(cpus: CpuCount, count: u8) -> Result<(), Failure> {
     Err(Failure::new(
         Exit::Usage,
         what,
-        format!("choose from 1 to {} (cpus_max)", cpus.max),
+        format!(
+            "choose from 1 to {}, or raise cpus_max with `quorate config edit` while the guest is off",
+            cpus.max
+        ),
     ))
 }
 

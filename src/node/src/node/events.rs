@@ -22,6 +22,8 @@ const GUEST_EVERY_MS: i64 = 60_000;
 pub(super) struct Events {
     /// The term that this process has taken last, and why.
     own: Option<(Term, Cause)>,
+    /// For how long the former sequencer had been silent by then. A node that lags finds no gap between the entries that it runs.
+    unheard_ms: u64,
     /// Its entries.
     authored: Option<(Index, Index)>,
     /// Author and term of the last entry, the agreed time at its end, and when it came.
@@ -90,6 +92,10 @@ impl<L: Log> Node<L> {
             .iter()
             .find(|it| Some(&*it.host) == name.as_deref())
             .map(|it| it.fitness);
+        self.events.unheard_ms = match cause {
+            Some(replica::Cause::SequencerSilent(ms)) => ms,
+            _ => 0,
+        };
         let cause = match cause {
             _ if drains => Cause::Handover,
             _ if fitness == Some(Fitness::Sick) => Cause::Sick,
@@ -151,7 +157,7 @@ impl<L: Log> Node<L> {
                 Event::Failover {
                     to: name(self.me),
                     cause,
-                    silence_ms,
+                    silence_ms: silence_ms.max(self.events.unheard_ms),
                 },
             ));
         }

@@ -163,8 +163,6 @@ enum Item {
     /// In the middle of an entry: which output of it, and what.
     Effect(Index, u32, Effect),
     Ran(Index, Ran, u64, Vec<Job>),
-    /// The log does not go back as far as the node needs.
-    Trimmed,
     /// The database does not have the machine.
     Missing,
 }

@@ -378,7 +378,8 @@ impl<L: Log + Store + Heartbeats> Node<L> {
                 self.statistics.appended(clock::mono_ns() - started);
             }
             Ok(_) => self.gate.confirm(started),
-            Err(error @ LogError::Trimmed { .. }) => return Err(Stop::Trimmed(error.clone())),
+            Err(error) if self.replica.is_left_behind(error) => return Err(Stop::Trimmed(error.clone())),
+            Err(LogError::Trimmed { .. }) => {}
             Err(error) if error.is_missing() => return Err(Stop::Missing(error.clone())),
             Err(error) => self.statistics.log_failed(error),
         }

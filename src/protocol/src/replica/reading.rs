@@ -14,6 +14,13 @@ const IF_REPLACED: &str = "if that node got a new host while this one was away, 
     `quorate node replace` ran, and start this node again";
 
 impl Replica {
+    /// Whether `error` says that the store has removed entries which this node lacks. It must then start again from a checkpoint.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_left_behind(&self, error: &LogError) -> bool {
+        matches!(error, LogError::Trimmed { oldest, .. } if *oldest > self.committed())
+    }
+
     /// Ask the store for what is due.
     pub(super) fn read(&mut self, actions: &mut Vec<Action>) {
         self.read_tail(actions);
@@ -47,6 +54,9 @@ impl Replica {
     ) {
         let now = self.now.mono;
         self.follower.doubt_no_more();
+        if let Err(LogError::Trimmed { oldest, .. }) = reply {
+            self.stored.begins_at(oldest);
+        }
         let Ok(LogReply::Tail(rows)) = reply else {
             return self.reads.tail_failed(now);
         };

@@ -18,6 +18,8 @@ const VOTES_MAX: usize = 64;
 pub struct Stored {
     /// The newest entry that the store has as this node has it.
     up_to: Index,
+    /// The store has removed the entries before this one.
+    oldest: Index,
     /// The store's last entry, not compared yet.
     shown: Option<Head>,
     votes: VecDeque<(Index, Payload)>,
@@ -34,10 +36,15 @@ impl Stored {
         self.up_to = self.up_to.max(index);
     }
 
-    /// The newest entry for which a vote waits.
+    /// The store has removed the entries before `oldest`, whose chain hash proves them just as well.
+    pub fn begins_at(&mut self, oldest: Index) {
+        self.oldest = oldest;
+    }
+
+    /// The entry that the store must show for all votes that wait.
     #[must_use]
     pub fn unproved(&self) -> Option<Index> {
-        self.votes.back().map(|(index, _)| *index)
+        self.votes.back().map(|(index, _)| self.oldest.max(*index))
     }
 
     /// Returns an input that may be offered now. A vote on entries that the store has not shown yet is kept until it has.

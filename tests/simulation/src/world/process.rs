@@ -289,9 +289,9 @@ impl World {
 
     pub(super) fn deliver(&mut self, node: NodeId, item: Item) {
         let host = self.host(node);
-        if host.process.is_none() {
+        let Some(process) = &host.process else {
             return self.hear_in_room(node, &item);
-        }
+        };
         if host.paused {
             if !matches!(item, Item::Event(Event::Tick)) {
                 host.inbox.push_back(item);
@@ -299,17 +299,17 @@ impl World {
             return;
         }
         match item {
-            Item::Event(event) => self.handle(node, event),
-            Item::Effect(index, ordinal, effect) => self.let_out(node, index, ordinal, &effect),
-            Item::Ran(index, ran, ran_ns, jobs) => self.ran(node, index, &ran, ran_ns, jobs),
-            Item::Missing => self.leave_agreement(node, None),
-            Item::Trimmed => {
+            Item::Event(Event::Log(_, Err(error))) if process.replica.is_left_behind(&error) => {
                 self.happened.trimmed += 1;
                 self.note(|| format!("node {} finds the log trimmed", node.0));
                 self.crash(node, false);
                 let after = self.dice.between(10 * MS, 500 * MS);
                 self.restart(node, after);
             }
+            Item::Event(event) => self.handle(node, event),
+            Item::Effect(index, ordinal, effect) => self.let_out(node, index, ordinal, &effect),
+            Item::Ran(index, ran, ran_ns, jobs) => self.ran(node, index, &ran, ran_ns, jobs),
+            Item::Missing => self.leave_agreement(node, None),
         }
     }
 

@@ -90,10 +90,7 @@ impl World {
             }
         }
         if let Some(at) = answered_at {
-            let item = match reply {
-                Err(quorate_protocol::log::LogError::Trimmed { .. }) => Item::Trimmed,
-                reply => Item::Event(Event::Log(tag, reply)),
-            };
+            let item = Item::Event(Event::Log(tag, reply));
             self.schedule(at - self.now, Coming::Deliver { node, life, item });
         }
     }

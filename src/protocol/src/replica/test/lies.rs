@@ -142,3 +142,34 @@ fn one_node_cannot_talk_a_sequencer_out_of_office() {
     }
     assert_eq!(node.only(&["take"]), "");
 }
+
+#[test]
+fn a_vote_on_a_removed_entry_is_proved_by_the_oldest_one_in_the_store() {
+    let mut node = make_follower(Node::new(1, 3).with_keys());
+    let [asked, oldest] = [(); 2].map(|()| {
+        let row = entry(&node, vec![], &[]).to_row();
+        now_or_never(node.log.append(row.clone())).expect("memory");
+        node.peer(0, commit_notice(&row));
+        row.index
+    });
+    let next_read = |node: &mut Node| {
+        node.now_ms += 60;
+        node.event(Event::Tick);
+        let reads = node.asked.iter().rev().find_map(|(tag, request)| match request {
+            LogRequest::Tail { from, .. } => Some((*tag, *from)),
+            _ => None,
+        });
+        reads.expect("the vote needs a proof")
+    };
+    node.event(Event::Local(vote(asked, [6; 32])));
+    let (tag, from) = next_read(&mut node);
+    assert_eq!(from, asked);
+
+    let trimmed = |oldest| LogError::Trimmed { asked, oldest };
+    assert!(node.replica.is_left_behind(&trimmed(oldest.next())));
+    assert!(!node.replica.is_left_behind(&trimmed(oldest)));
+    node.event(Event::Log(tag, Err(trimmed(oldest))));
+    assert_eq!((next_read(&mut node).1, node.replica.pending_control()), (oldest, 0));
+    node.settle();
+    assert_eq!(node.replica.pending_control(), 1, "the vote is offered");
+}

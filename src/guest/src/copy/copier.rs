@@ -15,14 +15,12 @@ use tracing::{debug, error, warn};
 
 use super::journal::Journal;
 use super::scrub::Scrubber;
+use super::write_back::WRITE_BACK_EVERY;
 use super::{LocalCopy, Taken};
 use crate::checkpoint::LoadError;
 
 /// The journal is synchronized this often.
 const TICK: Duration = Duration::from_secs(1);
-/// Blocks go to the disk in pieces of this size, because the log's commits wait behind each. While there are such, it looks more often.
-const WRITE_BACK_BYTES: u64 = 4 << 20;
-const WRITE_BACK_EVERY: Duration = Duration::from_millis(20);
 /// How long the database is tried.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -208,8 +206,7 @@ impl Work {
         self.report(settled);
         let (mut due, mut busy_until) = (Instant::now() + TICK, Instant::now());
         loop {
-            if self.copy.unsynced_bytes() >= WRITE_BACK_BYTES {
-                self.copy.file.write_back();
+            if self.copy.write_back_piece() {
                 busy_until = Instant::now() + 10 * TICK;
             }
             let longest = if Instant::now() < busy_until {

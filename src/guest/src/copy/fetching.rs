@@ -78,6 +78,9 @@ impl<'a> Fetching<'a> {
     pub async fn take(&mut self, source: impl Source<Error = LogError>, is_resumable: bool) -> Result<(), LoadError> {
         take_all(source, self.wanted.index, |page| {
             self.put(&page)?;
+            if !is_resumable {
+                self.so_far.copy.write_back_piece();
+            }
             match page.last() {
                 Some((last, _)) if is_resumable && self.is_due() => self.save((last.space, last.number)),
                 _ if self.is_due() => self.write_run(),

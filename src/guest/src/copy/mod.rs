@@ -35,6 +35,7 @@ mod room;
 mod scrub;
 #[cfg(test)]
 mod test;
+mod write_back;
 
 use std::collections::BTreeMap;
 use std::io;

@@ -147,19 +147,22 @@ impl Site {
         state
     }
 
-    /// Starts from the files and `store`.
-    async fn start(&self, store: &Memory) -> Result<Node, crate::checkpoint::LoadError> {
-        let loader = WholeLoader {
+    fn loader<'a>(&'a self, store: &'a Memory, definition: &'a Definition) -> WholeLoader<'a, Memory> {
+        WholeLoader {
             directory: &self.directory,
             store,
-            definition: &restless(),
+            definition,
             networks: NETWORKS,
             trust: Trust {
                 keys: &self.keys,
                 inviter: None,
             },
-        };
-        let (mut loaded, copy) = loader.newest().await?.expect("a checkpoint");
+        }
+    }
+
+    /// Starts from the files and `store`.
+    async fn start(&self, store: &Memory) -> Result<Node, crate::checkpoint::LoadError> {
+        let (mut loaded, copy) = self.loader(store, &restless()).newest().await?.expect("a checkpoint");
         copy.is_listed
             .store(!self.directory.listings().is_empty(), Ordering::Relaxed);
         copy.settle().unwrap();
@@ -270,6 +273,27 @@ async fn a_restart_fetches_only_what_has_changed() {
         (state, disk),
         "the copy has it now"
     );
+}
+
+#[tokio::test]
+async fn a_shadow_leaves_less_than_a_piece_to_write_at_the_cutover() {
+    use write_back::WRITE_BACK_BYTES;
+    let (mut site, mut node) = Site::new().await;
+    site.write(&mut node, 0..DISK_BLOCKS);
+    site.checkpoint(&mut node).await;
+    let loaded = site.loader(&site.store, &restless()).of_any_version().await;
+    let ((_shadow, copy), _) = loaded.unwrap().unwrap();
+    assert!(copy.unsynced_bytes() < WRITE_BACK_BYTES);
+
+    let blocks = vec![&[1; BLOCK_BYTES][..]; DISK_BLOCKS as usize];
+    copy.write(&copy.slots.reserve(blocks.len()), &blocks).unwrap();
+    assert!(copy.unsynced_bytes() >= WRITE_BACK_BYTES);
+    let ((_until_cutover, cutover), begun) = (std::sync::mpsc::channel(), std::time::Instant::now());
+    copy.write_back_until(cutover).unwrap();
+    while copy.unsynced_bytes() > 0 {
+        assert!(begun.elapsed().as_secs() < 60, "nothing is written back");
+        tokio::time::sleep(write_back::WRITE_BACK_EVERY).await;
+    }
 }
 
 #[tokio::test]

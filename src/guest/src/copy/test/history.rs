@@ -158,16 +158,8 @@ async fn changes_of_a_checkpoint_that_is_removed_meanwhile_are_not_fetched_again
     site.write(&mut node, 10..20);
     let last = site.draft(&mut node).await.1;
     drop(node);
-    let loader = WholeLoader {
-        directory: &site.directory,
-        store: &site.store,
-        definition: &restless(),
-        networks: NETWORKS,
-        trust: Trust {
-            keys: &site.keys,
-            inviter: None,
-        },
-    };
+    let definition = restless();
+    let loader = site.loader(&site.store, &definition);
     let (head, wanted, mut begun) = (
         site.directory.head().unwrap(),
         loader.wanted(first).await.unwrap(),

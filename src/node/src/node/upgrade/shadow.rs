@@ -4,7 +4,9 @@
 //! At the switch it has the state already, with all code translated. Only if that is another state than its node's does it take the
 //! node's, block by block.
 
+use std::convert::Infallible;
 use std::io;
+use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use machine::state::parts::BLOCK_BYTES;
@@ -114,7 +116,8 @@ impl Predecessor {
         if let Some(shadow_since) = self.shadow_since {
             let oom_score = std::fs::read(OOM_SCORE);
             let _ = std::fs::write(OOM_SCORE, "1000"); // best effort: if memory runs out, the shadow goes first
-            shadow = self.begin(origin, shadow_since).await?;
+            let (_until_cutover, cutover) = mpsc::channel();
+            shadow = self.begin(origin, shadow_since, cutover).await?;
             if let Some(running) = &mut shadow {
                 go = self.follow(running, origin, &mut told).await?;
             }
@@ -201,7 +204,12 @@ impl Predecessor {
     }
 
     /// `None`: this version computes another digest of the checkpoint.
-    async fn begin(&self, origin: &Origin<'_>, shadow_since: Index) -> Result<Option<Shadow>, NodeError> {
+    async fn begin(
+        &self,
+        origin: &Origin<'_>,
+        shadow_since: Index,
+        cutover: mpsc::Receiver<Infallible>,
+    ) -> Result<Option<Shadow>, NodeError> {
         let loaded = politely(|| origin.load()).map_err(of_link)??;
         origin.rehearse().await;
         let (guest, copy, end) = match loaded {
@@ -221,6 +229,8 @@ impl Predecessor {
                 (guest, copy, origin.genesis.clone())
             }
         };
+        // Otherwise all hosts would write their whole copies at the cutover, while the store has to commit a new term.
+        copy.write_back_until(cutover).map_err(of_link)?;
         Shadow::start(RunningGuest::with_copy(guest, copy), end, shadow_since)
             .map(Some)
             .map_err(of_link)

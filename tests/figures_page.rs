@@ -24,6 +24,11 @@ fn figures(pairs: &[(&str, f64)]) -> Vec<(String, f64)> {
     pairs.iter().map(|(key, value)| ((*key).to_owned(), *value)).collect()
 }
 
+fn published_figures() -> Vec<(String, f64)> {
+    let all: serde_json::Map<_, _> = serde_json::from_str(include_str!("bench/published.json")).unwrap();
+    Vec::from_iter(all.into_iter().filter_map(|(key, value)| Some((key, value.as_f64()?))))
+}
+
 fn with_native() -> Results {
     let mut results = Results::default();
     let native = [
@@ -92,7 +97,6 @@ fn a_figure_that_gets_worse_by_half_breaks_its_guard_and_so_does_a_time_that_dou
         "flood_log_inputs_per_s",      // a difference of two counts, and usually zero
         "native_pc_ratio_openssl_sha256", // 5.5 on a host with instructions for SHA, which x86-64-v3 lacks
     ];
-    let published: serde_json::Value = serde_json::from_str(include_str!("bench/published.json")).unwrap();
     let is_loose = |key: &str, value: f64| {
         let is_time = key.ends_with("_ms") || key.ends_with("_s") && !key.ends_with("_per_s");
         let factor = if is_time { 2.0 } else { 1.5 };
@@ -100,8 +104,8 @@ fn a_figure_that_gets_worse_by_half_breaks_its_guard_and_so_does_a_time_that_dou
         let has_guard = breaks(f64::NAN);
         has_guard && !breaks(value * factor + 1e-9) && !breaks(value / factor - 1e-9)
     };
-    let all = published.as_object().unwrap().iter();
-    let loose = all.filter(|(key, value)| value.as_f64().is_some_and(|value| is_loose(key, value)));
+    let all = published_figures().into_iter();
+    let loose = all.filter(|(key, value)| is_loose(key, *value));
     assert_eq!(loose.map(|(key, _)| key).collect::<Vec<_>>(), expected);
 }
 
@@ -132,6 +136,14 @@ fn publishing_takes_only_the_groups_that_were_measured_and_are_named() {
 }
 
 #[test]
+fn a_group_without_rows_keeps_the_values_of_its_guards() {
+    let (catalogue, mut published) = ("@guards echo native\n", Results::default());
+    published.take_groups(&with_native(), page::groups(catalogue));
+    assert_eq!(published.figure("rounds_native"), Some(5.0));
+    assert_eq!(page::render(catalogue, &published).unwrap(), "`echo`, `native`.\n");
+}
+
+#[test]
 fn the_page_and_the_readme_have_the_published_figures() {
     let published = Results::parse(include_str!("bench/published.json")).unwrap();
     let (page, readme) = (
@@ -147,7 +159,7 @@ fn the_page_and_the_readme_have_the_published_figures() {
         page::with_headline(readme, &published).unwrap() == readme,
         "README.md {advice}"
     );
-    assert!(!page.contains(": broken"), "a published figure breaks its guard");
+    assert_eq!(bounds::broken_guards(&published_figures()), [""; 0]);
     for part in include_str!("bench/headline.txt").split('{').skip(1) {
         let (key, _) = part.split_once('}').unwrap();
         let places = [format!("= {key};"), format!("| {{{key}}} ")];

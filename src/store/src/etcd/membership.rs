@@ -175,7 +175,13 @@ impl Etcd {
         for name in left {
             txn = txn.delete(&format!("{ARCHIVES}{name}"), "");
         }
-        match self.run(&txn.put(ROSTER, encode_checked(&wanted, 0))).await?.succeeded {
+        let encoded = encode_checked(&wanted, 0);
+        if self.run(&txn.put(ROSTER, encoded.clone())).await?.succeeded {
+            return Ok(());
+        }
+        // A transaction that the client has sent again loses against its own first attempt.
+        let stored = self.run(&Txn::default().get(ROSTER)).await?.one();
+        match stored.is_some_and(|pair| pair.value[..] == encoded[..]) {
             true => Ok(()),
             false => Err(LogError::Unavailable(
                 "another host has just announced the members".to_owned(),

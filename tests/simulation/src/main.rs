@@ -68,6 +68,9 @@ fn run_without(seed: u64, mutation: Mutation, transcript: bool, skip: &Skip) -> 
     let nodes = [3, 3, 3, 2, 5][(seed % 5) as usize];
     let mut world = World::new(seed, nodes, mutation, transcript);
     world.skip = skip.clone();
+    if seed % 7 == 6 {
+        world.load_ns_max = 2_000 * MS; // long enough for the store to remove the checkpoint meanwhile
+    }
     if seed >= apart::FIRST_SEED {
         apart::vary(&mut world, seed);
     }

@@ -301,6 +301,8 @@ pub struct World {
     pub leaves_out: Option<(NodeId, NodeId)>,
     votes_urgent: bool,
     pub retention: Retention,
+    /// The longest time that a node needs to load a checkpoint.
+    pub load_ns_max: u64,
     /// How often a fault was drawn, and which draws are left out.
     pub draws: u64,
     pub skip: Skip,
@@ -383,6 +385,7 @@ impl World {
             leaves_out: None,
             votes_urgent,
             retention,
+            load_ns_max: 300 * MS,
             draws: 0,
             skip: Skip::new(),
             granted: 0,

@@ -419,5 +419,5 @@ fn assemble(store: &impl Store, header: &Header) -> Option<Guest> {
 
 /// How long loading takes.
 pub(super) fn load_ns(world: &mut World) -> u64 {
-    world.dice.between(200 * US, 300 * MS)
+    world.dice.between(200 * US, world.load_ns_max)
 }

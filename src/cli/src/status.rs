@@ -326,7 +326,8 @@ fn show_changes(status: &Status, row: &mut impl FnMut(&str, String)) {
 fn show_peer(peer: &PeerStatus) -> String {
     let mut text = format!("{}: link {}", peer.node, if peer.link_up { "up" } else { "down" });
     if let Some(readiness) = peer.readiness {
-        let _ = write!(text, ", {}", show_readiness(readiness));
+        // A node that hangs keeps its link for a while. The table of nodes has the verdict.
+        let _ = write!(text, "; its last report: {}", show_readiness(readiness));
     }
     if let Some(applied) = peer.applied {
         let _ = write!(text, ", {applied} applied");
@@ -503,5 +504,21 @@ mod tests {
         let at = lines.iter().position(|line| line.starts_with("stopped")).unwrap();
         assert!(lines[at].ends_with("at entry 4711: machine/src/bus.rs:146: rtc wants to run at ..."));
         assert!(lines[at + 1].contains("`quorate reset` starts it again"), "{text}");
+    }
+
+    #[test]
+    fn what_a_peer_has_reported_is_not_given_as_a_fact() {
+        let mut peer = PeerStatus {
+            node: "b".to_owned(),
+            link_up: false,
+            readiness: Some(Readiness::Ready),
+            applied: Some(7),
+            known: None,
+            write_us: None,
+            traffic: Default::default(),
+        };
+        assert_eq!(show_peer(&peer), "b: link down; its last report: ready, 7 applied");
+        peer.link_up = true;
+        assert!(show_peer(&peer).starts_with("b: link up; its last report: ready, 7 applied\n"));
     }
 }

@@ -95,7 +95,7 @@ impl Event {
             Event::Drained => format!("host {host} is no longer drained"),
             Event::DiskFull { .. } => format!("host {host} no longer lacks space"),
             Event::Damage { .. } => format!("the damage on {host} is gone"),
-            Event::ProtectionLost { .. } => "the machine is protected again".into(),
+            Event::ProtectionLost { .. } => "the machine is now protected".into(),
             Event::QuorumLost { .. } => format!("host {host} no longer reports a lost quorum"),
             Event::Paused { .. } => "the guest goes on".into(),
             Event::GuestPanic { .. } => "the guest's crash is over".into(),

@@ -433,7 +433,8 @@ fn of_member(it: &WholeMember, newest: u64, machine: &str) -> Finding {
             "wait".to_owned(),
         ),
         _ => {
-            let (witness, mib) = (if it.is_witness { ", witness" } else { "" }, it.database_bytes >> 20);
+            let witness = if it.is_witness { ", witness" } else { "" };
+            let mib = it.database_bytes.div_ceil(1 << 20);
             let found = format!("{state}{witness}; etcd {}, {mib} MiB", it.version);
             (found, Verdict::Good, String::new())
         }

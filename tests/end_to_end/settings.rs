@@ -63,11 +63,14 @@ fn of_two_changes_at_once_none_waits_in_vain() {
         );
         fs::write(&file, shown.replace("\"all\"", &rule)).unwrap();
         let mut command = lab.quorate(index, &["config", "apply", &file, "--wait", "100"]);
-        command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap()
+        command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
     };
     for ended in [0, 1].map(apply).map(|command| command.wait_with_output().unwrap()) {
-        let is_timeout = String::from_utf8_lossy(&ended.stderr).contains("timeout");
+        let [said, error] = [&ended.stdout, &ended.stderr].map(|it| String::from_utf8_lossy(it));
+        let is_timeout = error.contains("timeout");
         assert!(matches!(ended.status.code(), Some(0 | 75)) && !is_timeout, "{ended:?}");
+        let blames_the_cutover = said.contains(": checked") && error.contains("is stopping");
+        assert!(!blames_the_cutover, "{ended:?}");
     }
 }
 

@@ -33,6 +33,7 @@ use guest::{Host, Planned};
 const REPEAT_AFTER: Duration = Duration::from_secs(3);
 /// On busy hosts, most nodes may be not ready for a moment.
 const MOST_ANSWER_WITHIN: Duration = Duration::from_secs(30);
+const START_AGAIN: &str = "start again from `quorate config show`, so that you undo no other change";
 const NEW_SECRET: &str = "a node sees new files in secrets/ only after `systemctl restart quorate@NAME`: restart the nodes one after \
                           the other, and run this command again; `journalctl -u 'quorate@*'` on a host shows other reasons";
 
@@ -310,14 +311,13 @@ impl<'a> Change<'a> {
         self.wait_for_cutover();
         match (adopted, self.refresh()) {
             (adopted, Err(_)) if is_own_removed && self.is_own_removed().unwrap_or(adopted.is_ok()) => return Ok(()),
-            (Err(_), Ok(true)) if self.present.differences(&planned.settings).is_empty() => {}
+            (Err(_), Ok(true)) => {}
             (adopted, refreshed) => adopted.and(refreshed.map(drop))?,
         }
         changed.entry.get_or_insert(self.entry);
         if !self.present.differences(&planned.settings).is_empty() {
             let what = "somebody else has changed the settings at the same time, or has cancelled the proposal";
-            let fix = "see `quorate config show`; if your change is still needed, run this command again";
-            return Err(Failure::new(Exit::Temporary, what, fix));
+            return Err(Failure::new(Exit::Temporary, what, START_AGAIN));
         }
         if planned.loses_files {
             // Until then, a node that restarts needs the former files.
@@ -394,9 +394,7 @@ impl<'a> Change<'a> {
                     let is_revised = || settings(&self.socket).is_ok_and(|now| now.revision != self.entry);
                     let is_overtaken = || adopts.is_some_and(|since| !self.is_open(since.0));
                     let fix = match self.status().is_ok_and(|now| !most_follow(&now)) {
-                        _ if is_revised() || is_overtaken() => {
-                            "start again from the new settings, so that you do not undo the other change"
-                        }
+                        _ if is_revised() || is_overtaken() => START_AGAIN,
                         true => "see `quorate status`: more than half of the nodes must be ready; wait for those that catch up, and remove or replace dead ones",
                         false => "see `quorate status`: another change may be under way",
                     };

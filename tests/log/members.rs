@@ -204,6 +204,27 @@ async fn an_image_gives_way(have_others_moved: bool) {
     members.wait("its archive", |all| all[0].archived == 12).await;
 }
 
+/// The second transaction loses against the first, as does one that a client sends again after a change of the leader.
+#[tokio::test]
+async fn an_announcement_that_is_sent_twice_succeeds() {
+    let Some(members) = Members::start(false).await else {
+        return;
+    };
+    let store = Etcd::open(&members.url, MACHINE, TIMEOUT, Missing::Create)
+        .await
+        .unwrap();
+    for entry in 1..=5 {
+        let wanted = Membership {
+            entry,
+            members: Url::parse(&members.url).unwrap().hosts(),
+            removed: Vec::new(),
+        };
+        let both = tokio::join!(store.follow(&wanted), store.follow(&wanted));
+        assert_eq!(both, (Ok(()), Ok(())));
+        assert_eq!(store.roster().await.unwrap().entry, entry);
+    }
+}
+
 #[tokio::test]
 async fn a_removed_member_votes_until_the_others_have_a_quorum_without_it() {
     let Some(mut members) = Members::start(false).await else {

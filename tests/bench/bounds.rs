@@ -171,7 +171,7 @@ const GUARDS: &[(&str, Bound)] = &[
     ("default_out_over_postgres", AtLeast(0.53)),
     ("default_disk_over_postgres", AtLeast(1.21)),
     ("default_gap_powered_off_p50_ms", AtMost(320.0)),
-    ("gray_deaf_ratio", AtMost(2.0)),
+    ("gray_deaf_ratio", AtMost(1.75)),
     ("gray_far_voter_s", AtMost(1.5)),
     ("gray_crowded_moves", AtMost(0.0)),
     ("gray_ssd_moves", AtMost(0.0)),
@@ -186,10 +186,10 @@ const GUARDS: &[(&str, Bound)] = &[
     ("kept_disk_over_sizing", AtMost(0.69)),
     ("kept_memory_over_sizing", AtMost(0.81)),
     // The built-in store.
-    ("built_in_gap_powered_off_p50_ms", AtMost(620.0)),
+    ("built_in_gap_powered_off_p50_ms", AtMost(390.0)),
     ("built_in_gap_shut_down_p50_ms", AtMost(55.0)),
     ("built_in_installed_s", AtMost(10.0)),
-    ("built_in_member_mb", AtMost(580.0)),
+    ("built_in_member_mb", AtMost(84.0)),
     // An administrator's commands.
     ("gap_upgrade_p50_ms", AtMost(73.0)),
     ("snapshot_gap_ms", AtMost(147.0)),

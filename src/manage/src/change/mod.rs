@@ -309,13 +309,16 @@ impl<'a> Change<'a> {
         let adopted = self.propose_and_adopt(proposal, is_own_removed, changed);
         let before = std::mem::replace(&mut self.present, planned.settings.clone());
         self.wait_for_cutover();
-        match (adopted, self.refresh()) {
+        let refreshed = self.refresh();
+        let is_in_force = self.present.differences(&planned.settings).is_empty();
+        match (adopted, refreshed) {
             (adopted, Err(_)) if is_own_removed && self.is_own_removed().unwrap_or(adopted.is_ok()) => return Ok(()),
-            (Err(_), Ok(true)) => {}
+            // Another change explains every failure but a node's refusal.
+            (Err(failure), Ok(true)) if is_in_force || failure.exit != Exit::Config => {}
             (adopted, refreshed) => adopted.and(refreshed.map(drop))?,
         }
         changed.entry.get_or_insert(self.entry);
-        if !self.present.differences(&planned.settings).is_empty() {
+        if !is_in_force {
             let what = "somebody else has changed the settings at the same time, or has cancelled the proposal";
             return Err(Failure::new(Exit::Temporary, what, START_AGAIN));
         }
@@ -391,10 +394,9 @@ impl<'a> Change<'a> {
             })
             .map_err(|error| match error {
                 AdminError::Refused(why) => {
-                    let is_revised = || settings(&self.socket).is_ok_and(|now| now.revision != self.entry);
                     let is_overtaken = || adopts.is_some_and(|since| !self.is_open(since.0));
                     let fix = match self.status().is_ok_and(|now| !most_follow(&now)) {
-                        _ if is_revised() || is_overtaken() => START_AGAIN,
+                        _ if is_overtaken() => START_AGAIN,
                         true => "see `quorate status`: more than half of the nodes must be ready; wait for those that catch up, and remove or replace dead ones",
                         false => "see `quorate status`: another change may be under way",
                     };

@@ -463,6 +463,17 @@ mod tests {
     }
 
     #[test]
+    fn a_small_database_is_not_shown_as_empty() {
+        let member = MemberStatus {
+            state: Leader,
+            database_bytes: 20 << 10,
+            ..MemberStatus::default()
+        };
+        let found = of_member(&WholeMember::of_released(&member), 0, "door").found;
+        assert!(found.ends_with(", 1 MiB"), "{found}");
+    }
+
+    #[test]
     fn protection_follows_from_the_voters_that_are_up() {
         for (states, voters, said, verdict) in [
             ([Leader, NotJoined, NotJoined], 1, "on a alone", Verdict::Look),

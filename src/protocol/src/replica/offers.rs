@@ -288,7 +288,14 @@ impl Offers {
             let flow = flow_of(payload, transparent);
             self.sparse.note(flow, is_large, now_mono);
             self.crowd.note(flow, is_large, now_mono);
+        } else {
+            self.sparse.note_ack(now_mono);
         }
+    }
+
+    /// See [`Sparse::has_only_downloads`].
+    pub(super) fn has_only_downloads(&self, now_mono: Mono) -> bool {
+        self.sparse.has_only_downloads(now_mono)
     }
 
     /// Whether the log has a bulk transfer, of any node.

@@ -50,7 +50,7 @@ impl Replica {
             shortest_ns: pipeline.distance().lately_ns().unwrap_or(0) / depth,
         };
         let busy_ns = grants::busy_ns(rate, between, own.sequencer.is_quiet(self.now.mono));
-        if self.work.activity() == Activity::Busy && depth == 1 {
+        if self.work.activity() == Activity::Busy && depth == 1 && !self.offers.has_only_downloads(self.now.mono) {
             grants::for_slow_guest(rate, busy_ns, between)
         } else {
             busy_ns

@@ -12,6 +12,8 @@ use super::Mono;
 
 /// A flow counts for so many nanoseconds after its last frame.
 const LATELY_NS: u64 = 1_000_000_000;
+/// Acknowledgements are those of a download if they go on for so long after the last other frame. A delayed one comes sooner.
+const DOWNLOAD_NS: u64 = 250_000_000;
 
 /// Whether `packet` is a TCP segment that only acknowledges. That is no message: a transfer through a router would give way to its own.
 pub fn is_bare_ack(packet: &[u8]) -> bool {
@@ -27,11 +29,15 @@ pub struct Sparse {
     any_bulk_at: Option<Mono>,
     /// The flow that had a small frame beside them last, and when.
     last: Option<(u64, Mono)>,
+    /// When the last bare acknowledgement came, and the last other frame.
+    ack_at: Mono,
+    other_at: Mono,
 }
 
 impl Sparse {
-    /// A frame of `flow` is committed.
+    /// A frame of `flow` is committed, and is no bare acknowledgement.
     pub fn note(&mut self, flow: u64, is_large: bool, now: Mono) {
+        self.other_at = now;
         if is_large {
             self.bulk_at.insert(flow, now);
             self.any_bulk_at = Some(now);
@@ -39,6 +45,15 @@ impl Sparse {
         } else if self.has_bulk(now) && self.bulk_at.get(&flow).is_none_or(|at| now.since(*at) >= LATELY_NS) {
             self.last = Some((flow, now));
         }
+    }
+
+    pub(super) fn note_ack(&mut self, now: Mono) {
+        self.ack_at = now;
+    }
+
+    /// Whether the guest sends in bulk, and nobody waits for an answer beside that.
+    pub(super) fn has_only_downloads(&self, now: Mono) -> bool {
+        self.ack_at.since(self.other_at) >= DOWNLOAD_NS && now.since(self.ack_at) < DOWNLOAD_NS
     }
 
     /// Whether a bulk transfer goes on.
@@ -71,6 +86,17 @@ mod tests {
         let sparse = after(&[(1, true), (2, false), (1, true)]);
         assert!(sparse.is_active(Mono(LATELY_NS - 1)));
         assert!(!sparse.is_active(Mono(LATELY_NS)));
+    }
+
+    #[test]
+    fn a_download_ends_with_a_message_or_with_its_acknowledgements() {
+        let (mut sparse, ms) = (after(&[(1, false)]), |ms: u64| Mono(ms * 1_000_000));
+        sparse.note_ack(ms(200));
+        assert!(!sparse.has_only_downloads(ms(300)), "that may be a delayed one");
+        sparse.note_ack(ms(300));
+        assert_eq!([300, 600].map(|at| sparse.has_only_downloads(ms(at))), [true, false]);
+        sparse.note(2, false, ms(310));
+        assert!(!sparse.has_only_downloads(ms(310)));
     }
 
     #[test]

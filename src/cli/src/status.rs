@@ -327,7 +327,11 @@ fn show_peer(peer: &PeerStatus) -> String {
     let mut text = format!("{}: link {}", peer.node, if peer.link_up { "up" } else { "down" });
     if let Some(readiness) = peer.readiness {
         // A node that hangs keeps its link for a while. The table of nodes has the verdict.
-        let _ = write!(text, "; its last report: {}", show_readiness(readiness));
+        let _ = match readiness {
+            // A node also drains when it is stopped, and then needs no `undrain`.
+            Readiness::Draining if !peer.link_up => write!(text, "; its last report: drained or stopping"),
+            _ => write!(text, "; its last report: {}", show_readiness(readiness)),
+        };
     }
     if let Some(applied) = peer.applied {
         let _ = write!(text, ", {applied} applied");
@@ -520,5 +524,7 @@ mod tests {
         assert_eq!(show_peer(&peer), "b: link down; its last report: ready, 7 applied");
         peer.link_up = true;
         assert!(show_peer(&peer).starts_with("b: link up; its last report: ready, 7 applied\n"));
+        (peer.link_up, peer.readiness) = (false, Some(Readiness::Draining));
+        assert!(show_peer(&peer).ends_with("report: drained or stopping, 7 applied"));
     }
 }

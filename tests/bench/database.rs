@@ -29,12 +29,15 @@ pub fn measure(figures: &mut Figures) {
     figures.add("rounds_database", ROUNDS as f64);
     figures.add_gaps("gap_database_gateway", &gaps);
     let runtime = tokio::runtime::Runtime::new().expect("threads can be made");
+    figures.add("trim_mb_s", runtime.block_on(removal()));
+}
+
+pub fn measure_tls(figures: &mut Figures) {
+    let runtime = tokio::runtime::Runtime::new().expect("threads can be made");
     let [plain, encrypted, ratio] = runtime.block_on(appends());
     figures.add("append_tcp_p50_ms", plain);
     figures.add("append_tls_p50_ms", encrypted);
     figures.add("append_tls_ratio", ratio);
-    let removed = runtime.block_on(removal());
-    figures.add("trim_mb_s", removed);
 }
 
 /// One of three hosts of the database hangs with all its connections while a client talks: its longest wait in each round.

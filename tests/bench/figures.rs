@@ -148,6 +148,7 @@ const GROUPS: &[(&str, Group)] = &[
     ("evict", checkpoints::measure_eviction),
     ("snapshots", snapshots::measure),
     ("database", database::measure),
+    ("tls", database::measure_tls),
     ("upgrade", upgrade::measure),
     ("busy", busy::measure),
     ("steady_large", steady::measure_large),

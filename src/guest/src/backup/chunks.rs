@@ -53,11 +53,13 @@ impl Chunk {
 
     fn list(&self) -> Vec<u8> {
         let count = u8::try_from(self.blocks.len()).expect("a chunk has at most 64 blocks");
-        let listed = self
-            .blocks
-            .iter()
-            .flat_map(|(position, hash)| [*position].into_iter().chain(*hash));
-        [count].into_iter().chain(listed).collect()
+        let mut list = Vec::with_capacity(1 + self.blocks.len() * LISTED_BYTES);
+        list.push(count);
+        for (position, hash) in &self.blocks {
+            list.push(*position);
+            list.extend_from_slice(hash);
+        }
+        list
     }
 
     pub(super) fn id(&self) -> Hash {

@@ -86,6 +86,13 @@ fn one_host_changes_the_settings_of_all() {
     lab.fails(0, &["config", "apply", &other_mac], 75, "guest.mac");
     let misspelt = changed(&lab, |text| format!("\n\n  colour = 1\n{text}"));
     lab.fails(0, &["config", "apply", &misspelt], 78, "wanted.toml:3:3: ");
+    let mut edit = lab.quorate(0, &["config", "edit"]);
+    let failed = output(&node(0), edit.env("VISUAL", "sed -i 1icolour=1")).unwrap();
+    let said = String::from_utf8_lossy(&failed.stderr);
+    let (_, offered) = said.split_once("`quorate config apply --dry-run ").expect(&said);
+    let kept = offered.split('`').next().unwrap();
+    assert!(std::fs::read_to_string(kept).unwrap().starts_with("colour=1\n"));
+    std::fs::remove_file(kept).unwrap();
 
     lab.edit(1, "node.toml", |text| format!("settings_from_log = false\n{text}"));
     let only_echo = changed(&lab, |text| text.replace("[\"all\"]", "[\"tcp/7\"]"));

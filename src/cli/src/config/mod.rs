@@ -105,8 +105,9 @@ fn edit(change: &mut Change<'_>) -> Result<Changed, Failure> {
     }
     apply(change, &file, Path::new("")).map_err(|failure| match file.keep() {
         Ok(file) => {
+            // The file may be outdated by now, and would then undo another's change.
             let fix = format!(
-                "{}\n  your edit is kept: `quorate config apply {}`; --dry-run shows all that it would change",
+                "{}\n  your edit is kept: `quorate config apply --dry-run {}` shows all that it would change now",
                 failure.fix(),
                 file.display()
             );

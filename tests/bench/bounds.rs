@@ -120,7 +120,7 @@ const GUARDS: &[(&str, Bound)] = &[
     ("serving_held_out_over_qemu", AtLeast(1.3)),
     // Relative to release 0.3.0.
     ("serving_held_out_cpu_over_release", AtMost(1.0)),
-    ("serving_cpu_over_release", AtMost(1.0)),
+    ("serving_cpu_over_release", AtMost(0.94)),
     // Relative to the host, to the naive mode, and to the database.
     ("native_ratio_geomean", AtMost(5.5)),
     ("native_pc_ratio_geomean", AtMost(4.5)),

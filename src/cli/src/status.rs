@@ -330,7 +330,11 @@ fn show_peer(peer: &PeerStatus) -> String {
         let _ = match readiness {
             // A node also drains when it is stopped, and then needs no `undrain`.
             Readiness::Draining if !peer.link_up => write!(text, "; its last report: drained or stopping"),
-            Readiness::Draining => write!(text, "; its last report: drained (until `quorate node undrain` there)"),
+            Readiness::Draining => write!(
+                text,
+                "; its last report: drained (`quorate node undrain` on {} ends that)",
+                peer.node
+            ),
             _ => write!(text, "; its last report: {}", show_readiness(readiness)),
         };
     }
@@ -526,7 +530,7 @@ mod tests {
         peer.link_up = true;
         assert!(show_peer(&peer).starts_with("b: link up; its last report: ready, 7 applied\n"));
         peer.readiness = Some(Readiness::Draining);
-        assert!(show_peer(&peer).contains("drained (until `quorate node undrain` there), 7 applied"));
+        assert!(show_peer(&peer).contains("drained (`quorate node undrain` on b ends that), 7 applied"));
         peer.link_up = false;
         assert!(show_peer(&peer).ends_with("report: drained or stopping, 7 applied"));
     }

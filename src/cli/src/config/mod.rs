@@ -107,7 +107,8 @@ fn edit(change: &mut Change<'_>) -> Result<Changed, Failure> {
         Ok(file) => {
             // The file may be outdated by now, and would then undo another's change.
             let fix = format!(
-                "{}\n  your edit is kept: `quorate config apply --dry-run {}` shows all that it would change now",
+                "{}\n  your edit is kept: `quorate config apply --dry-run {}` shows all that it would change now,\n  \
+                 and the same command without --dry-run puts it into force",
                 failure.fix(),
                 file.display()
             );

@@ -21,7 +21,7 @@ const FORMER: &str = "0.1.0";
 static REPLACES_FORMER: AtomicBool = AtomicBool::new(false);
 
 /// The released versions that compute what this program does, and have its formats. It runs their machines on a host that lacks them.
-const COMPATIBLE: [&str; 2] = ["0.2.0", "0.3.0"];
+const COMPATIBLE: [&str; 3] = ["0.2.0", "0.3.0", "0.4.0"];
 
 /// Why a version cannot be started.
 #[derive(Debug, thiserror::Error)]

@@ -3,6 +3,7 @@
 use std::io::{Write, read_to_string};
 use std::net::{Ipv4Addr, Shutdown, TcpStream};
 
+use harness::lab::gray::{portable_tls_on, start_wrapped};
 use harness::lab::guests::{directory_client, in_default_guest};
 use harness::lab::{Lab, Setup, TIMEOUT, ip, python};
 use quorate::demo::mail::{BUCKET, once};
@@ -105,14 +106,18 @@ fn uploads_in_short_gso_packets_arrive_whole(lab: &Lab) {
     }
 }
 
-/// Each time the host has the sequencer, etcd's leader and the guest's address.
+/// Each time the host has the sequencer, etcd's leader and the guest's address. One host uses the portable TLS, as a small one would.
 #[test]
 fn a_host_loses_its_power_under_an_ldap_connection_and_then_under_a_mail() {
     python(); // installs it while this thread still reaches the packages
     let setup = Setup::default_installation();
     setup.guest.settings();
-    let Some(mut lab) = Lab::start(&setup) else { return };
+    let Some((mut lab, _files)) = start_wrapped(setup, &portable_tls_on(1)) else {
+        return;
+    };
     harness::terminal::Terminal::open(&lab, lab.cluster.console_node(None).unwrap()).wait("quorate: boot complete");
+    let environment = std::fs::read(format!("/proc/{}/environ", lab.cluster.member_pid(1).unwrap())).unwrap();
+    assert!(String::from_utf8_lossy(&environment).contains("QUORATE_TLS=portable"));
     let hardware = in_default_guest("nproc; /lib64/ld-linux-x86-64.so.2 --help | grep -c 'x86-64-v3 (supported'");
     assert_eq!(hardware, "2\n1\n", "two vCPUs with x86-64-v3");
     uploads_in_short_gso_packets_arrive_whole(&lab);

@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 
 use harness::certificates::Certificates;
 use harness::lab::Lab;
-use harness::lab::gray::{small, start_wrapped};
+use harness::lab::gray::{portable_tls_on, small, start_wrapped};
 use harness::lab::guests::in_default_guest;
 use harness::lab::{Setup, StoreKind};
 use harness::shell::sh;
@@ -119,7 +119,8 @@ fn text_stays_text_for_each_kind_of_target() {
         files.path().display(),
         Certificates::make(files.path(), "IP:10.9.0.254", "nobody"),
     );
-    let Some((lab, _files)) = start_wrapped(small(), &format!("export SSL_CERT_FILE={at}/ca.crt")) else {
+    let lines = format!("export SSL_CERT_FILE={at}/ca.crt\n{}", portable_tls_on(1));
+    let Some((lab, _files)) = start_wrapped(small(), &lines) else {
         return;
     };
     let (hook, [certificate, key]) = (webhook(), ["crt", "key"].map(|what| certificates.file("server", what)));

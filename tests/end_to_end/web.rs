@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use harness::certificates::Certificates;
+use harness::lab::gray::{portable_tls_on, start_wrapped};
 use harness::lab::{GuestKind, Lab, Setup, StoreKind, TIMEOUT};
 use harness::terminal::Terminal;
 use quorate::config::{create_key_file, read_operator_key};
@@ -542,9 +543,10 @@ fn the_screen_follows_the_mode_of_a_vga() {
     has_width(720);
 }
 
+/// The browser talks to a node with the portable TLS, and others load their new keys with the usual one.
 #[test]
 fn one_command_turns_the_console_on() {
-    let Some(mut lab) = Lab::start(&Setup::on(StoreKind::Sqlite)) else {
+    let Some((mut lab, _files)) = start_wrapped(Setup::on(StoreKind::Sqlite), &portable_tls_on(1)) else {
         return;
     };
     lab.fails(0, &["web", "token"], 78, "quorate web enable");

@@ -5,7 +5,6 @@ use std::io::{self, Seek, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::{ExitStatus, Stdio};
-use std::sync::Arc;
 use std::time::Duration;
 
 use http::{HeaderName, HeaderValue, StatusCode, Uri};
@@ -13,7 +12,7 @@ use nix::sys::memfd::{MFdFlags, memfd_create};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use quorate_history::{Format, Message, Severity, Target, Text};
-use quorate_host::tls::{INSTRUCTIONS, processor_fits};
+use quorate_host::tls::provider;
 use serde_json::{Value, json};
 use tokio::io::AsyncReadExt;
 use tokio::process::Command;
@@ -209,21 +208,12 @@ impl Letter {
 }
 
 fn post(request: http::Request<String>) -> Result<(), DeliveryError> {
-    let mut config = ureq::config::Config::builder()
+    let roots = rustls_native_certs::load_native_certs().certs;
+    let tls = TlsConfig::builder().root_certs(roots.iter().map(|it| Certificate::from_der(it).to_owned()).into());
+    let config = ureq::config::Config::builder()
         .timeout_global(Some(TIMEOUT))
-        .user_agent("quorate");
-    if processor_fits() {
-        let roots = rustls_native_certs::load_native_certs().certs;
-        let tls = TlsConfig::builder().root_certs(roots.iter().map(|it| Certificate::from_der(it).to_owned()).into());
-        config = config.tls_config(
-            tls.unversioned_rustls_crypto_provider(Arc::new(rustls_graviola::default_provider()))
-                .build(),
-        );
-    } else if request.uri().scheme_str() == Some("https") {
-        return Err(DeliveryError::Unreachable(format!(
-            "TLS needs a processor with {INSTRUCTIONS}"
-        )));
-    }
+        .user_agent("quorate")
+        .tls_config(tls.unversioned_rustls_crypto_provider(provider()).build());
     // A redirection would turn the POST into a GET, which succeeds and tells nobody.
     match config
         .max_redirects(0)

@@ -92,15 +92,13 @@ fn private_key(file: &Path) -> Result<PrivateKeyDer<'static>, FileError> {
     })
 }
 
-/// A chain of certificates and the key of one of them, for a client or a server. Call [`super::processor_fits`] first.
+/// A chain of certificates and the key of one of them, for a client or a server.
 ///
 /// # Errors
 /// A file is of no use, or they do not belong together.
 pub fn identity(certificate_file: &Path, key_file: &Path) -> Result<Arc<SingleCertAndKey>, FileError> {
     let mut chain = certificates(certificate_file)?;
-    let key = rustls_graviola::default_provider()
-        .key_provider
-        .load_private_key(private_key(key_file)?);
+    let key = super::provider().key_provider.load_private_key(private_key(key_file)?);
     let fix =
         "use RSA with 2048 to 8192 bits, ECDSA with P-256 or P-384, or Ed25519, as from `openssl req -newkey rsa:2048`";
     let key = key.map_err(|_| wrong(key_file, "holds a key of a type or size that is not supported", fix))?;

@@ -19,7 +19,7 @@ use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use quorate_host::tls::processor_fits;
+use quorate_host::tls::is_portable;
 use quorate_protocol::log::{NodeId, Signature, SignatureError};
 use serde::{Deserialize, Serialize};
 use snow::{Builder, HandshakeState};
@@ -136,7 +136,7 @@ pub(super) async fn initiate(
     purpose: Purpose,
     judge: impl FnOnce(&Hello) -> Result<(), Refusal>,
 ) -> Result<(Channel, Hello), HandshakeError> {
-    let channel = Channel::open(stream, vec![noise(config, key, true)], processor_fits()).await?;
+    let channel = Channel::open(stream, vec![noise(config, key, true)], !is_portable()).await?;
     introduce(channel, config, purpose, judge).await
 }
 
@@ -149,7 +149,7 @@ pub(super) async fn respond(
     let channel = Channel::open(
         stream,
         ring.iter().map(|key| noise(config, key, false)).collect(),
-        processor_fits(),
+        !is_portable(),
     )
     .await?;
     introduce(channel, config, Purpose::Link, judge).await
@@ -297,7 +297,7 @@ mod tests {
     async fn hosts_with_and_without_aes_understand_each_other() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let builder = || Builder::new(NOISE.parse().unwrap()).psk(0, &[7; 32]).unwrap();
-        let can = processor_fits();
+        let can = quorate_host::tls::processor_fits();
         for (first, second) in [(false, false), (false, can), (can, false), (can, can)] {
             let dialed = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
             let (accepted, _) = listener.accept().await.unwrap();

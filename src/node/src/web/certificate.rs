@@ -10,13 +10,14 @@ use std::path::{Path, PathBuf};
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use graviola::hashing::{Hash, Sha256};
-use graviola::signing::ecdsa::{P256, SigningKey};
+use p256::ecdsa::signature::Signer;
+use p256::ecdsa::{DerSignature, SigningKey};
+use p256::elliptic_curve::Generate;
+use p256::pkcs8::EncodePrivateKey;
 use quorate_guest::settings::{Config, Web};
 use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, date_time_ymd};
+use sha2::{Digest, Sha256};
 
-/// More than a key or a signature of P-256 takes as DER.
-const DER_BYTES_MAX: usize = 256;
 /// They make a line of 64 characters (RFC 7468, section 2).
 const PEM_LINE_BYTES: usize = 48;
 
@@ -29,7 +30,7 @@ pub struct SelfSigned {
 }
 
 struct Key {
-    secret: SigningKey<P256>,
+    secret: SigningKey,
     public: Vec<u8>,
 }
 
@@ -45,9 +46,11 @@ impl rcgen::PublicKeyData for Key {
 
 impl rcgen::SigningKey for Key {
     fn sign(&self, message: &[u8]) -> Result<Vec<u8>, rcgen::Error> {
-        let mut buffer = [0; DER_BYTES_MAX];
-        let signature = self.secret.sign_asn1::<Sha256>(&[message], &mut buffer);
-        signature.map(<[u8]>::to_vec).map_err(|_| rcgen::Error::RemoteKeyError)
+        let signature: DerSignature = self
+            .secret
+            .try_sign(message)
+            .map_err(|_| rcgen::Error::RemoteKeyError)?;
+        Ok(signature.as_bytes().to_vec())
     }
 }
 
@@ -82,14 +85,14 @@ impl SelfSigned {
     #[must_use]
     pub fn fingerprint(&self) -> Option<String> {
         let all = quorate_host::tls::certificates(&self.file).ok()?;
-        Some(hex::encode(Sha256::hash(all.first()?)))
+        Some(hex::encode(Sha256::digest(all.first()?)))
     }
 
     /// Writes it and its key. It never expires: nobody would be there to renew it.
     pub(super) fn make(&self) -> io::Result<()> {
-        let secret = SigningKey::<P256>::generate().map_err(io::Error::other)?;
+        let secret = SigningKey::try_generate().map_err(io::Error::other)?;
         let key = Key {
-            public: secret.private_key.public_key_uncompressed().to_vec(),
+            public: secret.verifying_key().to_sec1_point(false).as_bytes().to_vec(),
             secret,
         };
         let mut params = CertificateParams::new([self.host.clone()]).map_err(io::Error::other)?;
@@ -108,12 +111,8 @@ impl SelfSigned {
             "-----BEGIN CERTIFICATE-----\n{}-----END CERTIFICATE-----\n",
             String::from_iter(lines)
         );
-        write(
-            &self.key_file(),
-            key.secret
-                .to_pkcs8_der(&mut [0; DER_BYTES_MAX])
-                .map_err(io::Error::other)?,
-        )?;
+        let secret = key.secret.to_pkcs8_der().map_err(io::Error::other)?;
+        write(&self.key_file(), secret.as_bytes())?;
         write(&self.file, pem.as_bytes())
     }
 }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use machine::whole::AsWhole;
 use quorate_guest::settings::web::Certificate;
 use quorate_guest::settings::{Config, ConfigError, Web};
-use quorate_host::tls::processor_fits;
 use tokio_rustls::TlsAcceptor;
 
 use super::certificate::SelfSigned;
@@ -32,7 +31,7 @@ pub(crate) fn acceptor_of(config: &Config, web: &Web) -> Result<TlsAcceptor, Con
         chain: own.file.clone(),
         key_file: own.key_file(),
     };
-    if processor_fits() && with(&files).is_err() {
+    if with(&files).is_err() {
         own.make().map_err(|error| ConfigError::Read {
             file: own.file,
             error,

@@ -18,7 +18,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use quorate_host::tls::{FileError, INSTRUCTIONS, certificates, identity, processor_fits};
+use quorate_host::tls::{FileError, certificates, identity, provider};
 use rustls::client::WebPkiServerVerifier;
 use rustls::pki_types::{CertificateDer, InvalidDnsNameError, ServerName};
 use rustls::version::{TLS12, TLS13};
@@ -82,19 +82,13 @@ impl Options {
 
     /// Read the files and make what connects in `mode`.
     pub(super) fn connector(&self, mode: Mode) -> Result<Connector, String> {
-        if !processor_fits() {
-            return Err(format!(
-                "TLS needs instructions that this host's processor does not have ({INSTRUCTIONS}); \
-                 use a private network or a Unix socket, and sslmode=disable"
-            ));
-        }
         let named = self.authorities.as_deref().filter(|file| *file != Path::new("system"));
         if named.is_none() && (mode == Mode::VerifyCa || mode != Mode::VerifyFull && self.authorities.is_some()) {
             return Err("anybody can get a certificate from an authority that this host trusts: set sslrootcert to the CA that \
              signed the database's certificate, or use sslmode=verify-full"
                 .to_owned());
         }
-        let provider = Arc::new(rustls_graviola::default_provider());
+        let provider = provider();
         let named = named
             .map(certificates)
             .transpose()

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use ed25519_dalek::Signer;
-use quorate_host::tls::{INSTRUCTIONS, processor_fits};
+use quorate_host::tls::{self, provider};
 use quorate_membership::rekey::Ring;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod, KeyUsagePurpose,
@@ -97,11 +97,6 @@ impl Identity {
 
     /// The same for all who share a key of the `ring`.
     pub(crate) fn of_keys(ring: &[[u8; 32]], address: Option<IpAddr>) -> Result<Identity, String> {
-        if !processor_fits() {
-            return Err(format!(
-                "this host's processor lacks instructions for that ({INSTRUCTIONS})"
-            ));
-        }
         let mut secret = [0; 32];
         getrandom::fill(&mut secret).map_err(|error| format!("the host has no random bytes: {error}"))?;
 
@@ -150,7 +145,7 @@ impl Identity {
     }
 
     pub(crate) fn client(&self) -> Result<Arc<ClientConfig>, String> {
-        let versions = ClientConfig::builder_with_provider(Arc::new(rustls_graviola::default_provider()));
+        let versions = ClientConfig::builder_with_provider(provider());
         let verified = versions.with_safe_default_protocol_versions().map_err(failed)?;
         let verified = verified.with_root_certificates(self.roots()?);
         let config = verified.with_client_auth_cert(self.chain.clone(), self.secret());
@@ -161,12 +156,14 @@ impl Identity {
 
     /// A server that lets in only clients with a certificate of the same store.
     pub(crate) fn server(&self) -> Result<Arc<ServerConfig>, String> {
-        let provider = Arc::new(rustls_graviola::default_provider());
-        let clients = WebPkiClientVerifier::builder_with_provider(Arc::new(self.roots()?), Arc::clone(&provider));
-        let versions = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-        let verified = versions.map_err(failed)?;
-        let verified = verified.with_client_cert_verifier(clients.build().map_err(failed)?);
-        let config = verified.with_single_cert(self.chain.clone(), self.secret());
+        let clients = WebPkiClientVerifier::builder_with_provider(Arc::new(self.roots()?), provider());
+        let clients = clients.build().map_err(failed)?;
+        let config = tls::server(|builder| {
+            let verified = builder
+                .with_safe_default_protocol_versions()?
+                .with_client_cert_verifier(clients);
+            verified.with_single_cert(self.chain.clone(), self.secret())
+        });
         let mut config = config.map_err(failed)?;
         config.alpn_protocols = vec![b"h2".to_vec()];
         Ok(Arc::new(config))

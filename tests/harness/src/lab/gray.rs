@@ -117,6 +117,11 @@ fn start_in(files: TempDir, setup: Setup, lines: &str) -> Option<(Lab, TempDir)>
     Some((Lab::start(&Setup { program, ..setup })?, files))
 }
 
+/// A line for [`start_wrapped`], with which the `host` uses the portable TLS.
+pub fn portable_tls_on(host: usize) -> String {
+    format!("[ \"${{node##*/}}\" != {} ] || export QUORATE_TLS=portable", node(host))
+}
+
 /// The default installation with the firmware as its guest.
 pub fn small() -> Setup {
     Setup {

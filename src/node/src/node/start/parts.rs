@@ -111,7 +111,7 @@ pub(super) async fn peers(
     // Checkpoints of before a change of the setting are still in the copy.
     let has_blocks =
         holders(config).is_some_and(|it| config.cluster.keeps_blocks_on_nodes() || !it.own.indexes().is_empty());
-    let relays = !matches!(config.cluster.store, Store::Etcd(_)) && quorate_host::tls::processor_fits();
+    let relays = !matches!(config.cluster.store, Store::Etcd(_));
     let recorder = quorate_host::recorder::Directory::of(&config.state_dir, &config.cluster.machine);
     let copy = (has_blocks || relays)
         .then(|| Service::start(&nodes(config), recorder, yield_to_others))

@@ -116,6 +116,8 @@ pub(crate) struct EtcdStatus {
     pub leader: u64,
     pub is_learner: bool,
     pub has_alarm: bool,
+    /// The last entry of Raft that it knows to be committed.
+    pub committed: u64,
     /// Of the entries that it knows to be committed.
     pub has_applied_all: bool,
 }
@@ -130,6 +132,7 @@ impl EtcdStatus {
             used_bytes: answer.number(9),
             leader: answer.number(4),
             is_learner: answer.number(10) != 0,
+            committed: answer.number(5),
             has_applied_all: answer.number(7) >= answer.number(5),
             has_alarm: answer
                 .all(8)

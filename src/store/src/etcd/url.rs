@@ -83,7 +83,7 @@ pub struct Url {
     pub members: Vec<Member>,
     /// The file with the store's key, from which all certificates follow.
     pub key_file: PathBuf,
-    /// etcd's election timeout; `None`: one second.
+    /// etcd's election timeout; `None`: two seconds.
     pub election_ms: Option<u64>,
 }
 

@@ -102,7 +102,8 @@ fn any_peer_address(version: Option<Version>) -> (&'static str, &'static str) {
     }
 }
 
-/// Writes the files of the authority, the certificate and the key unless they are right. etcd reads them again for each connection.
+/// Writes the files of the authority, the certificate and the key unless they are right.
+/// etcd reads the authority only when it starts, and the other two for each connection.
 pub(super) fn keep_certificates(member: &Member) -> Result<[PathBuf; 3], MemberError> {
     let tls = member.directory.path().join("tls");
     let files = ["ca.crt", "member.crt", "member.key"].map(|name| tls.join(name));

@@ -27,6 +27,8 @@ const COMPACT_WRITES: u64 = 1024;
 const SMALL_BYTES: u64 = 16 << 20;
 /// A file is defragmented if it is larger than this, while its data is small and so copied quickly.
 const FILE_BYTES_MAX: u64 = 256 << 20;
+/// etcd sends a snapshot only to a member that is more than 5,000 entries behind.
+const BEHIND_ENTRIES_MAX: u64 = 1000;
 const DEFRAGMENT_WITHIN: Duration = Duration::from_secs(60);
 /// Appends wait above the first, until etcd is below the second again.
 const FULL_BYTES: u64 = QUOTA_BYTES / 2;
@@ -183,15 +185,26 @@ async fn forget_lost(store: &Etcd, archives: &[usize]) -> Result<(), LogError> {
     Ok(())
 }
 
+/// The place of the member among `all` voters whose file is next, with `me` last.
+///
+/// Before 3.4.38 and 3.5.23, etcd can corrupt a file that it defragments while it receives a snapshot. So nobody may be behind.
+fn next_to_defragment(all: &[(usize, EtcdStatus)], me: usize) -> Option<usize> {
+    let newest = all.iter().map(|(_, it)| it.committed).max()?;
+    let keep_up = all.iter().all(|(_, it)| it.committed + BEHIND_ENTRIES_MAX >= newest);
+    let large = all.iter().filter(|(_, it)| it.file_bytes > FILE_BYTES_MAX);
+    let (at, status) = large.min_by_key(|(at, _)| *at == me)?;
+    (keep_up && status.has_applied_all).then_some(*at)
+}
+
 /// Defragments one member that needs it, if all are there. The leader hands over instead, and is the next one's turn.
 async fn defragment_one(member: &Member) {
-    let (client, mut large) = (&member.client, Vec::new());
+    let (client, mut all) = (&member.client, Vec::new());
     let voters = member.board.get().reported.status.voters.clone();
     for at in voters.iter().filter_map(|name| client.url().position(name)) {
         let Ok(status) = client.status_at(at).await else { return };
-        large.extend((status.file_bytes > FILE_BYTES_MAX).then_some(at));
+        all.push((at, status));
     }
-    let Some(at) = large.into_iter().min_by_key(|at| *at == member.me) else {
+    let Some(at) = next_to_defragment(&all, member.me) else {
         return;
     };
     if at == member.me && hand_over(client, at, &member.unfit_hosts()).await {
@@ -212,6 +225,29 @@ async fn defragment_one(member: &Member) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_member_that_may_get_a_snapshot_is_not_defragmented() {
+        let next = |members: [(u64, u64, bool); 3]| {
+            let status = |(megabytes, committed, has_applied_all): (u64, u64, bool)| EtcdStatus {
+                file_bytes: megabytes << 20,
+                committed,
+                has_applied_all,
+                ..EtcdStatus::default()
+            };
+            next_to_defragment(&Vec::from_iter(members.map(status).into_iter().enumerate()), 0)
+        };
+        let (small, large) = ((9, 9000, true), (300, 8990, true));
+        assert_eq!(next([small; 3]), None);
+        assert_eq!(next([large, small, large]), Some(2), "the leader is last");
+        assert_eq!(next([small, small, (300, 2000, true)]), None, "it has just returned");
+        assert_eq!(next([small, small, (300, 9000, false)]), None, "it applies a snapshot");
+        assert_eq!(
+            next([small, large, (9, 2000, true)]),
+            None,
+            "the quorum needs the large one"
+        );
+    }
 
     #[test]
     fn only_what_enough_archives_have_is_trimmed() {

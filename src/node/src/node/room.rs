@@ -69,9 +69,20 @@ fn measure(root: &Path) -> Option<Room> {
     let boot = read_to_string(root.join("proc/sys/kernel/random/boot_id")).ok()?;
     Some(Room {
         host: u32::from_str_radix(boot.get(..8)?, 16).ok()?,
-        free_bytes: number(&root.join("proc/meminfo"), "MemAvailable:")? << 10,
+        free_bytes: (number(&root.join("proc/meminfo"), "MemAvailable:")? << 10) + zfs_cache_bytes(root).unwrap_or(0),
         allowed_bytes: allowed(root),
     })
+}
+
+/// What ZFS gives back of its cache (ARC) when programs need memory. `MemAvailable` leaves that out.
+fn zfs_cache_bytes(root: &Path) -> Option<u64> {
+    let table = read_to_string(root.join("proc/spl/kstat/zfs/arcstats")).ok()?;
+    // A row has a name, a type and a value.
+    let value = |name: &str| {
+        let row = table.lines().find_map(|line| line.strip_prefix(name))?;
+        row.split_whitespace().nth(1)?.parse::<u64>().ok()
+    };
+    Some(value("size ")?.saturating_sub(value("c_min ")?))
 }
 
 /// The least that this process's control group, or one above it, may still take (Linux' Documentation/admin-guide/cgroup-v2.rst).
@@ -122,5 +133,8 @@ mod tests {
         }
         assert_eq!(write("sys/fs/cgroup/a/b/memory.max", "1000\n"), Some((2048, Some(600))));
         assert_eq!(write("sys/fs/cgroup/a/memory.high", "300\n"), Some((2048, Some(0))));
+        let arc = |size| format!("name  type data\nc_min  4  300\nc_max  4  9000\nsize  4  {size}\nhdr_size  4  7\n");
+        assert_eq!(write("proc/spl/kstat/zfs/arcstats", &arc(1300)), Some((3048, Some(0))));
+        assert_eq!(write("proc/spl/kstat/zfs/arcstats", &arc(200)), Some((2048, Some(0))));
     }
 }

@@ -3,6 +3,7 @@
 use std::fs;
 use std::time::{Duration, Instant};
 
+use harness::lab::gray::start_preloaded;
 use harness::lab::{Lab, Setup, StoreKind};
 use harness::network::interface_counters;
 use quorate::demo::client::{Conversation, Pace};
@@ -107,7 +108,22 @@ fn a_drain_moves_the_leader_and_a_leader_that_is_cut_off_is_replaced() {
 
 #[test]
 fn the_third_host_goes_on_after_two_are_lost_and_they_join_it_again() {
-    [IN_ARCHIVES, ON_NODES].into_iter().for_each(third_host_goes_on);
+    for settings in [IN_ARCHIVES, ON_NODES] {
+        let Some(lab) = start(settings) else { return };
+        third_host_goes_on(lab, settings);
+    }
+}
+
+#[test]
+#[ignore = "make soak"]
+fn hosts_without_holes_and_hard_links_join_a_recovered_host_again() {
+    let setup = Setup {
+        cluster_extra: ON_NODES,
+        ..Setup::floating(StoreKind::BuiltIn)
+    };
+    if let Some((lab, _files)) = start_preloaded(setup, "tests/end_to_end/no_holes_no_links.c", "") {
+        third_host_goes_on(lab, ON_NODES);
+    }
 }
 
 #[test]
@@ -168,8 +184,7 @@ fn rows(lab: &Lab, index: usize, table: &str) -> i64 {
         .unwrap()
 }
 
-fn third_host_goes_on(settings: &'static str) {
-    let Some(mut lab) = start(settings) else { return };
+fn third_host_goes_on(mut lab: Lab, settings: &str) {
     let conversation = lab.converse();
     wait_until_archived(&lab);
     let past = lab.cluster.status(2).unwrap().checkpoint.unwrap().index.to_string();

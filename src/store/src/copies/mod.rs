@@ -212,7 +212,7 @@ impl Checkpoints {
         }
         fs::create_dir(to)?;
         for name in names {
-            match fs::hard_link(self.0.join(&name), to.join(name)) {
+            match link_or_copy(&self.0.join(&name), &to.join(name)) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {} // the node has just removed it
                 linked => linked?,
             }
@@ -221,4 +221,9 @@ impl Checkpoints {
             .iter()
             .try_for_each(|directory| File::open(directory)?.sync_all())
     }
+}
+
+/// Some file systems have no hard links, and each says that with another error.
+fn link_or_copy(from: &Path, to: &Path) -> io::Result<()> {
+    fs::hard_link(from, to).or_else(|_| fs::copy(from, to).and_then(|_| File::open(to)?.sync_all()))
 }

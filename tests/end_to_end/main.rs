@@ -47,6 +47,7 @@ mod screen_text;
 mod services;
 mod settings;
 mod slow;
+mod small_hosts;
 mod snapshots;
 mod sniffer;
 mod store;

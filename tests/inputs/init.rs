@@ -8,7 +8,7 @@ use crate::{PC, SSH_KEY, Site, says};
 const INIT: &str =
     "quorate init --no-start --node a=host-a --this a --external 203.0.113.10 --dns 192.0.2.53 --store sqlite:door.db";
 
-fn on_new_host(site: &Site, script: &str) -> Result<String, String> {
+pub fn on_new_host(site: &Site, script: &str) -> Result<String, String> {
     site.write(
         "script",
         format!("mount --bind etc /etc; mount --bind lib /var/lib\n{script}"),

@@ -3,6 +3,7 @@
 
 mod database;
 mod descriptions;
+mod hosts;
 mod images;
 mod init;
 mod pc;

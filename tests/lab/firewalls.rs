@@ -11,7 +11,7 @@ use quorate::demo::client::{Conversation, Pace};
 use crate::one_switch::assert_hosts_well;
 
 const PACKAGES: &str = "ufw,firewalld,network-manager,iptables";
-/// Each opens the ports that docs/tutorial/install.md names, and no others. UDP port 7400 stays closed, as on hosts of release 0.3.0.
+/// Each opens the ports that docs/reference/requirements.md names, and no others. UDP port 7400 stays closed, as on hosts of release 0.3.0.
 const UFW: &str = "for port in 7100 7200/tcp 7300/tcp 7400/tcp; do ufw allow $port; done; ufw --force enable";
 const FIREWALLD: &str = "systemctl start firewalld && \
     firewall-cmd --permanent --add-port={7100/udp,7100/tcp,7200/tcp,7300/tcp,7400/tcp} && firewall-cmd --reload";

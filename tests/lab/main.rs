@@ -19,6 +19,7 @@ mod neighbours;
 mod nemesis;
 mod one_switch;
 mod procedures;
+mod ssh;
 mod year;
 
 use std::process::Command;

@@ -22,12 +22,12 @@ use quorate_guest::copy::Directory;
 use quorate_guest::files::disks;
 use quorate_guest::settings::{Config, Disk, Witness};
 use quorate_host::space::Space;
+use quorate_manage::examine::{self, Job};
 use quorate_manage::fate::{REMOVED, fate};
-use quorate_manage::install::{check_restored, clear_host};
+use quorate_manage::install::{STATE, check_restored, clear_host};
 use quorate_manage::verdict::{Past, judge_on_host};
 use quorate_manage::waiting::runtime;
 use quorate_node::admin::{self, Status};
-use quorate_node::metrics::kibibytes;
 use quorate_node::web::certificate::SelfSigned;
 use quorate_protocol::log::{Entry, Index, LogError};
 use quorate_protocol::replica::Readiness;
@@ -36,7 +36,6 @@ use quorate_recorder::survey::Survey;
 use quorate_store::{self as store, Finding, Missing, Verdict};
 
 use super::{Exit, Failure};
-use crate::config::set::MEMORY_MIB;
 use crate::output::{findings_table, print, print_json, wrong};
 use crate::values::seconds;
 
@@ -66,12 +65,22 @@ pub(super) fn check(arguments: &CheckArgs, site: &Site) -> Result<(), Failure> {
         Err(failure) if arguments.json => return print_json(&[of_failure(&failure, Verdict::Wrong)]).and(Err(failure)),
         findings => findings?,
     };
+    show(arguments, &findings)
+}
+
+/// On a host without a machine.
+pub(super) fn check_host(arguments: &CheckArgs) -> Result<(), Failure> {
+    eprintln!("this host has no machine; these checks say whether it can run one");
+    show(arguments, &examine::examine(Job::Any, Path::new(STATE)))
+}
+
+fn show(arguments: &CheckArgs, findings: &[Finding]) -> Result<(), Failure> {
     if arguments.json {
         print_json(&findings)?;
     } else {
-        print(findings_table(&findings).as_bytes())?;
+        print(findings_table(findings).as_bytes())?;
     }
-    match wrong(&findings) {
+    match wrong(findings) {
         0 => Ok(()),
         count => Err(Failure::new(
             Exit::Config,
@@ -157,7 +166,7 @@ fn of_node(arguments: &CheckArgs, file: &Path, config: &Config) -> Result<Vec<Fi
     findings.extend(paths::probes(config, paths, is_ready));
     findings.extend(status.iter().flat_map(|_| paths::firewall(config)));
     findings.extend(room(config, status.is_ok()));
-    findings.extend(config.cluster.guest.cpu.map(processor));
+    findings.push(examine::processor(Job::of_node(&config.cluster, &config.node)));
     findings.extend(database(config, arguments.time_limit, needs_recovery));
     findings.extend(members::set_aside(config));
     findings.extend(members::second_copy(config));
@@ -216,20 +225,6 @@ fn certificate(config: &Config) -> Option<Finding> {
     Some(Finding::good("console's certificate", format!("SHA-256 {fingerprint}")))
 }
 
-/// Whether this host's processor has the instructions of the guest's `model`.
-fn processor(model: machine::CpuModel) -> Finding {
-    let lacking = machine::host_lacks_for_v3().join(", ");
-    if lacking.is_empty() {
-        return Finding::good("processor", format!("has {model}, AES and PCLMULQDQ"));
-    }
-    Finding::new(
-        "processor",
-        format!("lacks {lacking}: a guest with {model} computes the same here, but far slower"),
-        Verdict::Look,
-        "use a newer host; if this host is a virtual machine, give it the CPU type \"host\"",
-    )
-}
-
 /// What a program prints, if it is there and succeeds.
 fn output(program: &str, arguments: &[&str]) -> Option<String> {
     let output = Command::new(program).args(arguments).output().ok()?;
@@ -240,21 +235,9 @@ fn output(program: &str, arguments: &[&str]) -> Option<String> {
 /// Memory and disk. `runs`: the guest has its memory already.
 fn room(config: &Config, runs: bool) -> Vec<Finding> {
     let mut findings = Vec::new();
-    if let Some(available) = kibibytes("/proc/meminfo", "MemAvailable:").filter(|_| !runs) {
-        let needed = MEMORY_MIB + config.cluster.guest.ram_mb.unwrap_or_default();
-        let found = format!("{} MiB free, {needed} needed", available / 1024);
-        let verdict = if available / 1024 >= needed {
-            Verdict::Good
-        } else {
-            Verdict::Wrong
-        };
-        findings.push(Finding::new(
-            "memory",
-            found,
-            verdict,
-            "stop other programs, or reduce the guest's memory (guest.ram_mb)",
-        ));
-    }
+    let (guest, has_member) = (&config.cluster.guest, false); // a member runs without the node
+    findings.extend((!runs).then(|| examine::memory(Job::Node { guest, has_member })));
+    findings.extend(examine::file_system(&config.state_dir));
     let about = config.state_dir.display().to_string();
     findings.push(match Space::at(&config.state_dir) {
         Some(space) => disk(config, &about, space),

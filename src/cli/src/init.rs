@@ -11,6 +11,8 @@ use quorate_guest::settings::spelling;
 use quorate_manage::init::guest::NewGuest;
 use quorate_manage::init::network::{NewNetwork, address};
 use quorate_manage::init::{self, Join, NewHost, NewMachine, Start, name};
+use quorate_manage::install::all_settings;
+use quorate_manage::ssh::Ssh;
 use quorate_protocol::log::Operator;
 
 use crate::Failure;
@@ -45,6 +47,9 @@ pub(crate) struct InitArgs {
     /// The name of this host's node [default: the node whose address belongs to this host]
     #[arg(long, value_name = "NAME")]
     this: Option<String>,
+    /// Run `quorate join` on the other hosts through ssh, and wait until the machine is protected; repeat the command if a host fails
+    #[arg(long)]
+    ssh: bool,
     #[command(flatten)]
     start: StartArgs,
 }
@@ -129,6 +134,9 @@ pub(crate) struct JoinArgs {
     /// Join although this host has the address of another node, and not the invited one
     #[arg(long)]
     force: bool,
+    /// If this host has joined with this invitation before, only start its services
+    #[arg(long)]
+    resume: bool,
     #[command(flatten)]
     start: StartArgs,
 }
@@ -155,6 +163,12 @@ impl StartArgs {
 }
 
 pub(super) fn init(it: InitArgs) -> Result<(), Failure> {
+    let ssh = it.ssh.then(|| Ssh::new(&it, it.start.no_start)).transpose()?;
+    if let Some(ssh) = &ssh
+        && ssh.resume(&all_settings())?
+    {
+        return Ok(());
+    }
     let (network, guest) = (it.network, it.guest);
     init::init(&NewMachine {
         name: it.name,
@@ -163,6 +177,7 @@ pub(super) fn init(it: InitArgs) -> Result<(), Failure> {
         store: it.store,
         witness: it.witness,
         this: it.this,
+        ssh,
         start: it.start.start(),
         network: NewNetwork {
             external: network.external,
@@ -192,6 +207,7 @@ pub(super) fn join(it: JoinArgs) -> Result<(), Failure> {
         &text.trim_start_matches('\u{feff}').parse()?,
         &Join {
             force: it.force,
+            resume: it.resume,
             start: it.start.start(),
         },
     )

@@ -56,7 +56,7 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use netbridge::guard;
-use quorate_manage::install::{SETTINGS, check_restored, of_machines};
+use quorate_manage::install::{SETTINGS, check_restored, has_no_machine, of_machines};
 use quorate_manage::moving::on_witness;
 use quorate_root::tap;
 
@@ -100,7 +100,7 @@ enum Command {
     Destroy(removal::DestroyArgs),
     /// List the machines of this host
     List(list::ListArgs),
-    /// Check everything that a node needs: host, database, other nodes
+    /// Check everything that a node needs: host, database, other nodes; without a machine, whether this host can run one
     Check(check::CheckArgs),
     /// Test the failover: stop each host in turn for a few seconds, and print the gaps that a client sees
     Drill(drill::DrillArgs),
@@ -326,6 +326,7 @@ fn dispatch(cli: Cli, own: Result<PathBuf, Failure>) -> Result<(), Failure> {
         Command::Destroy(arguments) => removal::destroy(&arguments, named.transpose()?.as_deref()),
         Command::Invite(arguments) => config::nodes::invite(arguments, &file()?),
         Command::Config(command) => config::config(&command, file),
+        Command::Check(arguments) if named.is_none() && has_no_machine() => check::check_host(&arguments),
         Command::Check(arguments) => check::check(&arguments, &Site::load(&own?)?),
         Command::Recorder => recorder::run(&own?),
         Command::Events(arguments) => events::events(&arguments, &Site::load(&own?)?),

@@ -20,3 +20,17 @@ fn read(clock: ClockId) -> u64 {
     let seconds = u64::try_from(time.tv_sec()).unwrap_or(0); // before 1970: as good as never set
     seconds * 1_000_000_000 + u64::try_from(time.tv_nsec()).unwrap_or(0)
 }
+
+/// Whether a service keeps this host's clock right. `None`: this process may not ask.
+#[doc(hidden)]
+#[must_use]
+#[allow(unsafe_code)]
+pub fn is_synchronized() -> Option<bool> {
+    /// The kernel's estimate of the error grows to this when nobody corrects the clock. systemd judges by it, too.
+    const UNKNOWN_ERROR_US: libc::c_long = 16_000_000;
+    // SAFETY: `timex` has only integers, so zeros are valid.
+    let mut state: libc::timex = unsafe { std::mem::zeroed() };
+    // SAFETY: `state` is ours for the call. Its `modes` are zero, so the call only reads the clock's state.
+    let answer = unsafe { libc::adjtimex(&raw mut state) };
+    (answer >= 0).then_some(state.maxerror < UNKNOWN_ERROR_US)
+}

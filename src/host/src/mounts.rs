@@ -1,4 +1,4 @@
-//! Finds the file systems that a host should have, and has not mounted.
+//! Finds the file system of a directory, and those that a host should have and has not mounted.
 
 use std::ffi::OsString;
 use std::fs;
@@ -7,6 +7,39 @@ use std::path::{Path, PathBuf};
 
 /// Where an administrator enables mount units.
 const UNITS: &str = "/etc/systemd/system";
+
+/// A mounted file system.
+#[derive(Debug)]
+pub struct FileSystem {
+    /// Its type, as fstab(5) names it.
+    pub kind: String,
+    /// With ZFS, the dataset's `recordsize`.
+    pub block_bytes: u64,
+}
+
+impl FileSystem {
+    /// The one that has `path`. `None`: there is no such path, or no /proc.
+    #[must_use]
+    pub fn at(path: &Path) -> Option<FileSystem> {
+        let table = fs::read("/proc/self/mounts").ok()?;
+        Some(FileSystem {
+            kind: kind_at(&String::from_utf8_lossy(&table), &path.canonicalize().ok()?)?.to_owned(),
+            block_bytes: nix::sys::statvfs::statvfs(path).ok()?.block_size(),
+        })
+    }
+}
+
+/// Of two mounts at one point, the later one hides the other.
+fn kind_at<'a>(table: &'a str, path: &Path) -> Option<&'a str> {
+    let mounts = table.lines().filter_map(|line| {
+        let mut fields = line.split(' ').skip(1);
+        Some((unescaped(fields.next()?), fields.next()?))
+    });
+    let above = mounts.filter(|(point, _)| path.starts_with(point));
+    above
+        .max_by_key(|(point, _)| point.as_os_str().len())
+        .map(|(_, kind)| kind)
+}
 
 /// The mount point above `file` at which nothing is mounted. One with the option `noauto` counts only `with_manual`.
 #[must_use]
@@ -106,6 +139,13 @@ mod test {
             mount_points(table, false),
             ["/srv/my disks", "/a\\b"].map(PathBuf::from)
         );
+    }
+
+    #[test]
+    fn the_nearest_and_latest_mount_has_a_path() {
+        let table = "a /var/lib tmpfs rw 0 0\nb / ext4 rw 0 0\nc /var/lib zfs rw 0 0\nd /var/lib/q xfs rw 0 0\n";
+        assert_eq!(kind_at(table, Path::new("/var/lib/quorate")), Some("zfs"));
+        assert_eq!(kind_at(table, Path::new("/var")), Some("ext4"));
     }
 
     #[test]

@@ -10,8 +10,6 @@ use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use nix::ifaddrs::getifaddrs;
-use nix::sys::socket::SockaddrStorage;
 use quorate_guest::files::images::GuestFiles;
 use quorate_guest::settings::{Cluster, ConfigError, ROOT_KEY, Store, spelling};
 use quorate_membership::Host;
@@ -28,10 +26,14 @@ use toml::Table;
 
 use super::verdict::{Past, judge};
 use super::{Exit, Failure};
-use crate::install::{self, InstallError, Invitation, InvitationError, MachineSpec, NewNode, Prepared, Secret, files};
-use crate::neighbours;
+use crate::examine;
+use crate::install::{
+    self, InstallError, Invitation, InvitationError, Invited, MachineSpec, NewNode, Prepared, Secret, files,
+};
+use crate::neighbours::{self, is_everywhere, is_own};
 use crate::report::{note, progress, step};
-use crate::services::{self, MEMBER, NODE, RECORDER, start_services};
+use crate::services::{self, MEMBER, RECORDER};
+use crate::ssh::{self, Ssh};
 use crate::waiting::runtime;
 
 /// The options of `quorate init`.
@@ -46,6 +48,7 @@ pub struct NewMachine {
     pub guest: guest::NewGuest,
     /// This host's node; `None`: the one with its address.
     pub this: Option<String>,
+    pub ssh: Option<Ssh>,
     pub start: Start,
 }
 
@@ -57,6 +60,8 @@ pub struct Start {
 pub struct Join {
     /// The host may have the address of another node.
     pub force: bool,
+    /// The host may have joined with this invitation before.
+    pub resume: bool,
     pub start: Start,
 }
 
@@ -92,20 +97,6 @@ fn hosts_of(cluster: &Cluster) -> Vec<Member> {
         hosts.extend_from_slice(&url.members);
     }
     hosts
-}
-
-/// Whether every host has `address`.
-fn is_everywhere(address: IpAddr) -> bool {
-    address.is_loopback() || address.is_unspecified()
-}
-
-/// Whether this host has `address`. With `ip_nonlocal_bind`, as keepalived needs it, any address could be bound.
-pub fn is_own(address: IpAddr) -> bool {
-    let has = |own: SockaddrStorage| match address {
-        IpAddr::V4(address) => own.as_sockaddr_in().is_some_and(|it| it.ip() == address),
-        IpAddr::V6(address) => own.as_sockaddr_in6().is_some_and(|it| it.ip() == address),
-    };
-    is_everywhere(address) || getifaddrs().into_iter().flatten().filter_map(|it| it.address).any(has)
 }
 
 /// A name becomes that of files and interfaces, so it is checked before anything else.
@@ -172,6 +163,7 @@ pub fn init(arguments: &NewMachine) -> Result<(), Failure> {
         cluster: cluster.clone(),
         secrets: secrets.iter().chain(keys.get(node)).cloned().collect(),
     };
+    examine::admit(&invitation(&here), arguments.start.no_start)?;
     let prepared = Prepared::new(&invitation(&here))?;
     neighbours::check_new(&prepared.node_file())?;
     let store = prepared.config.cluster.store.clone();
@@ -183,24 +175,19 @@ pub fn init(arguments: &NewMachine) -> Result<(), Failure> {
         Store::Etcd(_) => prepared.found_store()?,
         _ => store_files(&prepared, &copied, arguments.start.time_limit)?,
     }
-    // First: the lines are needed even if the service does not start.
     let others = peers.iter().filter(|(name, _)| *name != here);
-    let mut lines: String = others
-        .map(|(name, address)| explain(&invitation(name), address.ip()))
-        .collect();
+    let mut invited = Vec::from_iter(others.map(|(name, address)| invitation(name).at(*address)));
     if let (Store::Etcd(url), Some((name, address))) = (&store, &witness) {
-        lines += &explain(&built_in::of_witness(&invitation(name), url), address.ip());
+        invited.push(built_in::of_witness(&invitation(name), url).at(*address));
     }
-    if !lines.is_empty() {
-        lines += "\nKeep these lines secret: whoever has one can run this node. \
-                  If one is lost, `quorate invite NODE` generates a new one.\n\n";
+    // First: the invitations are needed even if the service does not start.
+    match &arguments.ssh {
+        Some(ssh) if !invited.is_empty() => ssh.keep(&prepared.node_file(), &invited)?,
+        _ => step(explain(&invited, &store))?,
     }
-    if let Store::Etcd(url) = &store {
-        lines += built_in::explain(url);
-    }
-    step(lines)?;
     network::tell_of_anycast(&arguments.network.external);
-    begin(prepared, &arguments.start)
+    let file = begin(prepared, &arguments.start)?;
+    arguments.ssh.as_ref().map_or(Ok(()), |ssh| ssh.complete(&file))
 }
 
 /// Makes the tables, and puts the guest's files into the database for the other hosts.
@@ -240,12 +227,24 @@ fn new_nodes(named: &[(String, SocketAddr)]) -> Result<(Vec<NewNode>, BTreeMap<S
     Ok((nodes, keys))
 }
 
-/// What to do on another host.
-fn explain(invitation: &Invitation, address: IpAddr) -> String {
-    explain_line(&invitation.node, &invitation.to_string(), address)
+/// What to do on the other hosts, and what is protected meanwhile.
+fn explain(invited: &[Invited], store: &Store) -> String {
+    let mut lines = String::from_iter(
+        invited
+            .iter()
+            .map(|it| explain_line(&it.node, &it.invitation, it.address.ip())),
+    );
+    if !lines.is_empty() {
+        lines += "\nKeep these lines secret: whoever has one can run this node. \
+                  If one is lost, `quorate invite NODE` generates a new one.\n\n";
+    }
+    if let Store::Etcd(url) = store {
+        lines += built_in::explain(url);
+    }
+    lines
 }
 
-/// The same for an `invitation` as text.
+/// What to do on another host with its `invitation`.
 pub fn explain_line(node: &str, invitation: &str, address: IpAddr) -> String {
     format!(
         "\nOn {node} ({address}), with the package installed, run `quorate join` as root, and paste:\n{invitation}\n"
@@ -265,7 +264,12 @@ pub fn new_key(name: &str) -> Result<(Secret, [u8; 32]), Failure> {
 }
 
 pub fn join(invitation: &Invitation, arguments: &Join) -> Result<(), Failure> {
-    if built_in::is_of_witness(invitation) {
+    if let Some(site) = install::installed_by(invitation).filter(|_| arguments.resume) {
+        step(format!("this host has joined as {} before\n", site.host))?;
+        return step(services::start(&site, arguments.start.no_start)?);
+    }
+    examine::admit(invitation, arguments.start.no_start)?;
+    if invitation.is_of_witness() {
         return built_in::join_as_witness(invitation, arguments);
     }
     let prepared = Prepared::new(invitation).map_err(|error| match error {
@@ -286,7 +290,7 @@ pub fn join(invitation: &Invitation, arguments: &Join) -> Result<(), Failure> {
         built_in::check_version(url, &prepared.config.node, &invitation.machine)?;
         built_in::check_still_invited(&prepared.config, arguments.start.time_limit)?;
         built_in::fetch_files(&prepared, arguments.start.time_limit)?;
-        return begin(prepared, &arguments.start);
+        return begin(prepared, &arguments.start).map(drop);
     }
     let folder = prepared.guest_folder()?;
     let progress = progress("copying the guest's files from the database", 0);
@@ -303,31 +307,27 @@ pub fn join(invitation: &Invitation, arguments: &Join) -> Result<(), Failure> {
     })?;
     drop(progress);
     written.iter().try_for_each(|path| prepared.share(path, 0o640))?;
-    begin(prepared, &arguments.start)
+    begin(prepared, &arguments.start).map(drop)
 }
 
-/// The settings take effect, and the service starts where systemd runs.
-fn begin(prepared: Prepared, arguments: &Start) -> Result<(), Failure> {
+/// The settings take effect, and the services start where systemd runs. Returns the file with the node's settings.
+fn begin(prepared: Prepared, arguments: &Start) -> Result<PathBuf, Failure> {
     let (machine, node) = (prepared.config.cluster.machine.clone(), prepared.config.node.clone());
     let log = log_id::file(&prepared.config.state_dir, &machine);
     // A machine of this name that was here before had another log.
     log_id::forget(&log).map_err(|error| Failure::io(&error, format!("{}: {error}", log.display()), ""))?;
-    let has_member = matches!(&prepared.config.cluster.store, Store::Etcd(url) if url.position(&node).is_some());
     let (was_witness, folder) = (prepared.replaces_witness(), prepared.finish()?);
+    let site = Site::load(&folder.join("node.toml"))?;
     if was_witness && arguments.no_start {
         step(format!(
             "restart its member with `systemctl restart quorate-store@{machine} quorate-recorder@{machine}`\n"
         ))?;
     } else if was_witness {
-        services::restart(&Site::load(&folder.join("node.toml"))?, &[MEMBER, RECORDER])?;
+        services::restart(&site, &[MEMBER, RECORDER])?;
     }
     step(format!("{}: settings of node {node}\n", folder.display()))?;
-    let services = [MEMBER, NODE];
-    step(start_services(
-        &machine,
-        &services[usize::from(!has_member || was_witness)..],
-        arguments.no_start,
-    )?)
+    step(services::start(&site, arguments.no_start)?)?;
+    Ok(site.file)
 }
 
 /// The node whose address this host has.
@@ -468,6 +468,14 @@ impl From<InstallError> for Failure {
     fn from(error: InstallError) -> Failure {
         let what = error.to_string();
         match error {
+            InstallError::Exists(folder) if ssh::is_unfinished(&folder) => {
+                let name = folder.file_name().unwrap_or_default().display();
+                let fix = format!(
+                    "its installation with --ssh is unfinished: repeat that command with the same options, or begin anew after \
+                     `quorate destroy {name}` on each host that has joined"
+                );
+                Failure::new(Exit::Config, what, fix)
+            }
             InstallError::Exists(folder) => {
                 let name = folder.file_name().unwrap_or_default().display();
                 let fix = format!(

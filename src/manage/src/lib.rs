@@ -8,6 +8,7 @@
 
 pub mod backup;
 pub mod change;
+pub mod examine;
 pub mod fate;
 pub mod import;
 pub mod in_force;
@@ -25,6 +26,7 @@ pub mod restore;
 #[cfg(test)]
 mod sample;
 pub mod services;
+pub mod ssh;
 pub mod verdict;
 pub mod wait;
 pub mod waiting;

@@ -1,4 +1,4 @@
-//! The addresses and ports of the other machines of this host. They count also while those machines are stopped.
+//! This host's addresses, and the addresses and ports of its other machines. These count also while those machines are stopped.
 
 use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr, TcpListener};
@@ -6,12 +6,28 @@ use std::path::Path;
 
 use ipnetwork::IpNetwork;
 use netbridge::probe::NO_ADDRESS;
+use nix::ifaddrs::getifaddrs;
+use nix::sys::socket::SockaddrStorage;
 use quorate_guest::settings::spelling::PEER_PORT;
 use quorate_guest::settings::{Cluster, SharedSettings, all_external, routed_prefix};
 use quorate_recorder::site::Site;
 use quorate_store::etcd::url::{Member, PORT_STEP};
 
 use crate::{Exit, Failure};
+
+/// Whether every host has `address`.
+pub(crate) fn is_everywhere(address: IpAddr) -> bool {
+    address.is_loopback() || address.is_unspecified()
+}
+
+/// Whether this host has `address`. With `ip_nonlocal_bind`, as keepalived needs it, any address could be bound.
+pub(crate) fn is_own(address: IpAddr) -> bool {
+    let has = |own: SockaddrStorage| match address {
+        IpAddr::V4(address) => own.as_sockaddr_in().is_some_and(|it| it.ip() == address),
+        IpAddr::V6(address) => own.as_sockaddr_in6().is_some_and(|it| it.ip() == address),
+    };
+    is_everywhere(address) || getifaddrs().into_iter().flatten().filter_map(|it| it.address).any(has)
+}
 
 /// What one machine uses, on all of its hosts.
 #[derive(Debug, Default)]

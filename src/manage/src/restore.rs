@@ -20,15 +20,18 @@ use quorate_guest::settings::{Config, Store};
 use quorate_node::node::{log_id, snapshot_times_file};
 use quorate_protocol::log::signing::NodeKey;
 use quorate_protocol::log::{Index, LogError};
+use quorate_recorder::site::Site;
 use quorate_store::heartbeats::Heartbeats;
 use quorate_store::{self as store, AnyLog, Missing};
 use serde::{Deserialize, Serialize};
 
 use crate::backup::{GUEST, SNAPSHOT_TIMES, chosen};
+use crate::examine;
 use crate::init::{self, built_in};
-use crate::install::{self, Invitation, Prepared, RESTORING, SETTINGS, at};
+use crate::install::{self, Invitation, Invited, Prepared, RESTORING, SETTINGS, at};
 use crate::report::{note, progress};
-use crate::services::{MEMBER, NODE, start_services};
+use crate::services::{self, MEMBER, start_services};
+use crate::ssh::Ssh;
 use crate::waiting::runtime;
 use crate::{Exit, Failure};
 pub use elsewhere::Elsewhere;
@@ -48,6 +51,7 @@ pub struct Restore {
     pub this: Option<String>,
     /// Something may answer at the address of a node of the original.
     pub force: bool,
+    pub ssh: Option<Ssh>,
     pub time_limit: Duration,
 }
 
@@ -69,13 +73,6 @@ pub struct Restored {
     pub entry: u64,
     pub time: String,
     pub invitations: Vec<Invited>,
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-pub struct Invited {
-    pub node: String,
-    pub address: SocketAddr,
-    pub invitation: String,
 }
 
 /// The restore is complete only when `deliver` has passed the invitations on.
@@ -128,10 +125,15 @@ pub fn restore(arguments: &Restore, deliver: impl FnOnce(&Restored) -> Result<()
     if is_copy {
         hand_over(&config.state_dir).map_err(at(&config.state_dir))?;
     }
+    let file = directory.join("node.toml");
+    arguments
+        .ssh
+        .iter()
+        .try_for_each(|ssh| ssh.keep(&file, &restored.invitations))?;
     deliver(&restored)?;
     fs::remove_file(&unfinished).map_err(at(&unfinished))?;
-    note(start_services(machine, &[NODE], false)?.trim_end());
-    Ok(())
+    note(services::start(&Site::load(&file)?, false)?.trim_end());
+    arguments.ssh.as_ref().map_or(Ok(()), |ssh| ssh.complete(&file))
 }
 
 /// The backup that is named, or else that of an interrupted command, or else the newest; and what that command has left.
@@ -206,11 +208,6 @@ fn hand_over(state_dir: &Path) -> std::io::Result<()> {
 fn install(arguments: &Restore, backups: &Backups, (name, manifest): (&str, &Manifest)) -> Result<Begun, Failure> {
     let machine = arguments.elsewhere.machine(&manifest.machine)?;
     let planned = plan(arguments, backups, manifest, machine)?;
-    if planned.nodes.len() == 2 && arguments.store.is_none() && planned.witness.is_none() {
-        note(
-            "warning: without a witness, the guest pauses if either host fails; `quorate node add --witness` adds one",
-        );
-    }
     prove(backups, name)?;
     let (nodes, keys, secrets) = (&planned.nodes, &planned.keys, &planned.secrets);
     let here = init::this_node(nodes, arguments.this.as_ref())?;
@@ -231,6 +228,7 @@ fn install(arguments: &Restore, backups: &Backups, (name, manifest): (&str, &Man
             .cloned()
             .collect(),
     };
+    examine::admit(&invitation(&here), false)?;
     // Its names become those of files.
     let prepared = Prepared::new(&invitation(&here).to_string().parse()?)?;
     crate::neighbours::check_new(&prepared.node_file())?;
@@ -253,17 +251,15 @@ fn install(arguments: &Restore, backups: &Backups, (name, manifest): (&str, &Man
         store => check_empty(store, machine, arguments.time_limit)?,
     }
     extract_guest(backups, manifest, &prepared)?;
-    let invited = |(invitation, address): (Invitation, SocketAddr)| Invited {
-        invitation: invitation.to_string(),
-        node: invitation.node,
-        address,
-    };
     let restored = Restored {
         backup: name.to_owned(),
         machine: machine.clone(),
         entry: manifest.entry.0,
         time: rfc3339(manifest.time),
-        invitations: others.into_iter().map(invited).collect(),
+        invitations: others
+            .into_iter()
+            .map(|(invitation, address)| invitation.at(address))
+            .collect(),
     };
     let signers = keys.iter().filter(|_| planned.has_new_log).map(|key| key.1).collect();
     activate(prepared, Begun { restored, signers })

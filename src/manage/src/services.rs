@@ -1,11 +1,14 @@
 //! Starts and restarts a machine's services on this host.
 
+mod started;
+
 use std::path::Path;
 use std::process::Command;
 
 use quorate_recorder::site::Site;
 
 use crate::install::SETTINGS;
+use crate::neighbours::is_own;
 use crate::report::step;
 use crate::{Exit, Failure};
 
@@ -15,6 +18,9 @@ pub type Service = (&'static str, &'static str);
 pub(crate) const NODE: Service = ("quorate", "run");
 pub(crate) const MEMBER: Service = ("quorate-store", "store");
 pub(crate) const RECORDER: Service = ("quorate-recorder", "recorder");
+
+/// A sound node may exit once or twice in a row, to run with other settings or as another version.
+pub const RESTARTS_MAX: u32 = 2;
 
 pub(super) fn has_systemd() -> bool {
     Path::new("/run/systemd/system").is_dir()
@@ -29,6 +35,37 @@ pub fn systemctl(arguments: &[&str]) -> Result<(), Failure> {
             "check that the package is installed, and run that yourself; the settings are complete",
         )),
     }
+}
+
+/// What systemd says of a `unit`.
+pub fn property(unit: &str, name: &str) -> Option<String> {
+    let arguments = ["show", "--value", "--property", name, "--", unit];
+    let output = Command::new("systemctl").args(arguments).output().ok()?;
+    let value = String::from_utf8_lossy(&output.stdout).trim().to_owned();
+    output.status.success().then_some(value)
+}
+
+/// Starts the services of `site` where systemd runs, and waits until they answer. Returns what to tell.
+pub(crate) fn start(site: &Site, no_start: bool) -> Result<String, Failure> {
+    let has_member = site.members().iter().any(|it| it.name == site.host);
+    let services = Vec::from_iter(
+        [has_member.then_some(MEMBER), site.node.as_ref().map(|_| NODE)]
+            .into_iter()
+            .flatten(),
+    );
+    let said = start_services(&site.machine, &services, no_start)?;
+    // Without its address, a host's services wait until it gets that.
+    let lacks_address = site
+        .peers()
+        .iter()
+        .any(|(name, peer)| *name == site.host && !is_own(peer.ip()));
+    if no_start || !has_systemd() || lacks_address {
+        return Ok(said);
+    }
+    services
+        .into_iter()
+        .map(|service| started::wait(site, service))
+        .collect()
 }
 
 /// Enables and starts `services` of `machine` where systemd runs. Returns what to tell.

@@ -1,6 +1,6 @@
-//! Waits until this host may stop.
+//! Waits until this host may stop, or until other hosts have joined.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use quorate_recorder::site::Site;
@@ -18,26 +18,60 @@ const STEADY: Duration = Duration::from_secs(4);
 
 /// Waits until the machines with the settings in `files` can bear the loss of this host, or of `any` one.
 pub fn until_spare(files: &[PathBuf], any: bool, timeout: Option<Duration>) -> Result<(), Failure> {
-    let (runtime, begun) = (runtime()?, Instant::now());
-    let (mut since, mut said) = (None, String::new());
-    loop {
+    let runtime = runtime()?;
+    until_clear(timeout, "stop no host now; see `quorate check`", || {
         let obstacles = files
             .iter()
             .map(|file| runtime.block_on(obstacle(Site::load(file)?, any)));
-        let obstacles = obstacles
+        Ok(obstacles
             .filter_map(Result::transpose)
             .collect::<Result<Vec<_>, _>>()?
-            .join("; ");
+            .join("; "))
+    })?;
+    step(format!("{} host may stop\n", if any { "any one" } else { "this" }))
+}
+
+/// Waits until the `hosts` work for the machine with the settings in `file`, and any one host may fail if there are enough for that.
+/// Returns what to tell.
+pub(crate) fn until_joined(file: &Path, hosts: &[String], timeout: Duration) -> Result<String, Failure> {
+    let (runtime, mut verdict) = (runtime()?, String::new());
+    let fix = "`quorate check` on each host says why; repeat this command to wait longer";
+    until_clear(Some(timeout), fix, || {
+        let site = Site::load(file)?;
+        let survey = runtime.block_on(async { Ok::<_, Failure>(Survey::take(&site, &site.hosts()?).await) })?;
+        let Some(tolerance) = &survey.tolerance else {
+            return Ok(format!("{}: this host's node does not answer", site.machine));
+        };
+        let is_done =
+            hosts.iter().all(|host| survey.works(host)) && (tolerance.spare_hosts > 0 || !site.can_be_protected());
+        let not = if tolerance.spare_hosts > 0 { "" } else { "not " };
+        verdict = format!("{} runs, and is {not}protected: {}\n", site.machine, tolerance.summary);
+        Ok(match &tolerance.reasons[..] {
+            _ if is_done => String::new(),
+            [] => hosts.join(", "),
+            reasons => reasons.join("; "),
+        })
+    })?;
+    Ok(verdict)
+}
+
+/// Waits until `obstacles` has named none for a while.
+fn until_clear(
+    timeout: Option<Duration>,
+    fix: &str,
+    mut obstacles: impl FnMut() -> Result<String, Failure>,
+) -> Result<(), Failure> {
+    let (begun, mut since, mut said) = (Instant::now(), None, String::new());
+    loop {
+        let obstacles = obstacles()?;
         since = obstacles.is_empty().then(|| since.unwrap_or_else(Instant::now));
         match since {
-            Some(since) if since.elapsed() >= STEADY => {
-                return step(format!("{} host may stop\n", if any { "any one" } else { "this" }));
-            }
+            Some(since) if since.elapsed() >= STEADY => return Ok(()),
             None if timeout.is_some_and(|timeout| begun.elapsed() >= timeout) => {
                 return Err(Failure::new(
                     Exit::Temporary,
                     format!("the time is up: {obstacles}"),
-                    "stop no host now; see `quorate check`",
+                    fix,
                 ));
             }
             None if said != obstacles => note(format!("waiting for {obstacles}")),

@@ -86,6 +86,17 @@ impl Survey {
         Some(health.ailments.iter().map(wrong).sum())
     }
 
+    /// Whether `host` is known, and all its parts work.
+    pub fn works(&self, host: &str) -> bool {
+        let is_whole = |it: &Standing| {
+            [&it.vote, &it.archive, &it.node]
+                .into_iter()
+                .flatten()
+                .all(Result::is_ok)
+        };
+        self.standings.iter().any(|it| it.name == host && is_whole(it))
+    }
+
     /// Whether this host is out, and does not come back by itself.
     pub fn stays_out(&self, site: &Site) -> bool {
         let (node, member, health) = self.parts(&site.host);

@@ -7,7 +7,9 @@ use std::time::Duration;
 use clap::Args;
 use quorate_manage::init;
 use quorate_manage::init::network::address;
+use quorate_manage::install::all_settings;
 use quorate_manage::restore::{self, Elsewhere, Restore, Restored};
+use quorate_manage::ssh::Ssh;
 
 use crate::Failure;
 use crate::output::{print, print_json};
@@ -37,6 +39,9 @@ pub(crate) struct RestoreArgs {
     /// Continue although something answers at the address of a node of the original
     #[arg(long)]
     force: bool,
+    /// Run `quorate join` on the other hosts through ssh, and wait until the machine is protected; repeat the command if a host fails
+    #[arg(long, conflicts_with_all = ["json", "copy"])]
+    ssh: bool,
     /// Timeout for reaching the store
     #[arg(long = "timeout", value_name = "SECONDS", value_parser = seconds, default_value = "20")]
     time_limit: Duration,
@@ -60,6 +65,12 @@ pub(crate) struct ElsewhereArgs {
 }
 
 pub(crate) fn restore(it: RestoreArgs) -> Result<(), Failure> {
+    let ssh = it.ssh.then(|| Ssh::new(&it, false)).transpose()?;
+    if let Some(ssh) = &ssh
+        && ssh.resume(&all_settings())?
+    {
+        return Ok(());
+    }
     let ElsewhereArgs { copy, external, bridge } = it.elsewhere;
     let wanted = Restore {
         elsewhere: Elsewhere { copy, external, bridge },
@@ -70,26 +81,27 @@ pub(crate) fn restore(it: RestoreArgs) -> Result<(), Failure> {
         witness: it.witness,
         this: it.this,
         force: it.force,
+        ssh,
         time_limit: it.time_limit,
     };
     restore::restore(&wanted, |restored| match it.json {
         true => print_json(restored),
-        false => print(show(restored, wanted.elsewhere.copy.is_some()).as_bytes()),
+        false => print(show(restored, &wanted).as_bytes()),
     })
 }
 
-fn show(restored: &Restored, is_copy: bool) -> String {
+fn show(restored: &Restored, wanted: &Restore) -> String {
     let Restored {
         machine, entry, backup, ..
     } = restored;
     let mut text = format!("{machine} goes on after entry {entry}, from backup {backup}\n");
-    if is_copy {
+    if wanted.elsewhere.copy.is_some() {
         return format!(
             "{text}It runs on this host alone, and cannot start connections to your network.\n\
              While this host has several machines, commands need --machine. `quorate destroy {machine}` removes this one.\n"
         );
     }
-    for invited in &restored.invitations {
+    for invited in restored.invitations.iter().filter(|_| wanted.ssh.is_none()) {
         text += &init::explain_line(&invited.node, &invited.invitation, invited.address.ip());
     }
     text + "\nKeep the hosts of the original off: they would run a second machine.\n"

@@ -7,27 +7,21 @@ use std::time::Duration;
 use quorate_guest::copy::Directory;
 use quorate_guest::settings::Config;
 use quorate_manage::install::{STATE, all_settings};
-use quorate_manage::services::is_packaged;
+use quorate_manage::services::{RESTARTS_MAX, is_packaged, property};
 use quorate_manage::waiting::poll;
 use quorate_node::admin::waits::waits_for;
 use quorate_store::{Finding, Verdict};
 
 use super::output;
 
-/// A sound node may exit once or twice in a row, to run with other settings or as another version.
-const RESTARTS_MAX: u32 = 2;
 /// After more restarts, the present attempt is watched for so long.
 const FAILS_WITHIN: Duration = Duration::from_secs(5);
-
-fn property(unit: &str, name: &str) -> Option<String> {
-    output("systemctl", &["show", "--value", "--property", name, "--", unit])
-}
 
 /// A node answers only when it has its guest, which a new host first fetches.
 pub(super) fn starting(config: &Config) -> Option<Finding> {
     let unit = format!("quorate@{}", config.cluster.machine);
     // Release 0.3.0 tells only systemd.
-    let runs = || property(&unit, "SubState").filter(|state| ["start", "running"].contains(&state.trim()));
+    let runs = || property(&unit, "SubState").filter(|state| ["start", "running"].contains(&state.as_str()));
     let awaited = waits_for(&config.admin.socket).or_else(|| runs().and(property(&unit, "StatusText")))?;
     let found = format!("its service runs, but it does not answer yet: {awaited}");
     let remedy = format!("wait; `journalctl -u {unit}` shows what it does");
@@ -41,15 +35,15 @@ pub(super) fn starting(config: &Config) -> Option<Finding> {
 
 /// Whether the node does not serve yet, and attempts that took too long to watch lie between its last service and this one.
 fn follows_slow_failures(unit: &str) -> Option<bool> {
-    let time = |name| property(unit, name)?.trim().parse().ok().map(Duration::from_micros);
+    let time = |name| property(unit, name)?.parse().ok().map(Duration::from_micros);
     let between = time("ExecMainStartTimestampMonotonic")?.saturating_sub(time("ActiveExitTimestampMonotonic")?);
-    Some(between > FAILS_WITHIN && property(unit, "SubState")?.trim() == "start")
+    Some(between > FAILS_WITHIN && property(unit, "SubState")? == "start")
 }
 
 /// A node that was stopped is no fault, but one whose service has failed is.
 pub(super) fn failure(config: &Config) -> Option<Finding> {
     let unit = format!("quorate@{}", config.cluster.machine);
-    let restarts: u32 = property(&unit, "NRestarts")?.trim().parse().unwrap_or_default();
+    let restarts: u32 = property(&unit, "NRestarts")?.parse().unwrap_or_default();
     let fails = || property(&unit, "SubState").filter(|state| state.starts_with("auto-restart"));
     if restarts > RESTARTS_MAX && (follows_slow_failures(&unit) == Some(true) || poll(FAILS_WITHIN, fails).is_some()) {
         let (found, remedy) = (
@@ -78,7 +72,7 @@ pub(super) fn ownership(config: &Config) -> Option<Finding> {
 pub(super) fn isolation(file: &Path, config: &Config) -> Option<Finding> {
     let (machine, all) = (&config.cluster.machine, all_settings());
     let pid = (is_packaged(file) && all.len() > 1).then(|| property(&format!("quorate@{machine}"), "MainPID"))??;
-    let seen = PathBuf::from(format!("/proc/{}/root{STATE}", pid.trim()));
+    let seen = PathBuf::from(format!("/proc/{pid}/root{STATE}"));
     let mut names = all.iter().filter_map(|file| file.parent()?.file_name()?.to_str());
     let other = names.find(|name| name != machine && seen.join(name).exists())?;
     let remedy = format!(

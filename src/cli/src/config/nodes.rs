@@ -6,7 +6,9 @@ use clap::Args;
 use quorate_manage::change::nodes::{self, Role};
 use quorate_manage::change::{Change, readdress};
 use quorate_manage::init::explain_line;
+use quorate_manage::install::Invited;
 use quorate_manage::operator::OperatorKey;
+use quorate_manage::ssh::Ssh;
 use quorate_protocol::log::signing::PublicKey;
 
 use super::change::ChangeArgs;
@@ -23,6 +25,9 @@ pub(crate) struct NewNodeArgs {
     /// The node's public key, as `quorate key node` prints it [default: generate one, and print an invitation]
     #[arg(long, value_name = "KEY")]
     node_key: Option<PublicKey>,
+    /// Run `quorate join` on that host through ssh, and wait until the machine is protected; repeat the command if the host fails
+    #[arg(long, conflicts_with_all = ["node_key", "dry_run", "json", "socket"])]
+    ssh: bool,
     #[command(flatten)]
     change: ChangeArgs,
 }
@@ -74,8 +79,15 @@ pub(crate) fn add(
     role: Role,
     file: impl FnOnce() -> Result<PathBuf, Failure>,
 ) -> Result<(), Failure> {
+    let file = file();
+    let ssh = it.ssh.then(|| Ssh::new(&(&it.node, role), false)).transpose()?;
+    if let Some(ssh) = &ssh
+        && ssh.resume(&[file.clone()?])?
+    {
+        return Ok(());
+    }
     let added = nodes::add(
-        &mut Change::begin(&it.change.options(), file)?,
+        &mut Change::begin(&it.change.options(), || file.clone())?,
         &it.node,
         role,
         it.node_key,
@@ -83,6 +95,18 @@ pub(crate) fn add(
     let (name, peer) = &added.host;
     match &added.invitation {
         _ if it.change.json => print_json(&added),
+        Some(invitation) if let Some(ssh) = ssh => {
+            let (node, address, invitation, file) = (name.clone(), *peer, invitation.clone(), file?);
+            ssh.keep(
+                &file,
+                &[Invited {
+                    node,
+                    address,
+                    invitation,
+                }],
+            )?;
+            ssh.complete(&file)
+        }
         Some(invitation) => print(explain_line(name, invitation, peer.ip()).as_bytes()),
         None if it.change.dry_run || added.is_in_file => Ok(()),
         None => {

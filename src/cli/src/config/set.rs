@@ -11,6 +11,7 @@ use machine::CpuCount;
 use machine::devices::virtio::mem::BLOCK_BYTES;
 use quorate_guest::settings::{Config, spelling};
 use quorate_manage::change::{Change, ChangeOptions};
+use quorate_manage::examine::NODE_MEMORY_MIB_MIN;
 use quorate_node::admin::{Client, MemoryStatus, Status};
 use quorate_protocol::log::{Act, Size};
 use toml::Value;
@@ -20,9 +21,6 @@ use crate::operator::OperatorArgs;
 use crate::output::print;
 use crate::values::seconds;
 use crate::{Exit, Failure};
-
-/// What a node needs beside the guest's memory, in MiB: itself, what is stored, the guest's disks at first.
-pub(crate) const MEMORY_MIB: u64 = 200;
 
 /// How often the command asks whether the guest has followed.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
@@ -203,7 +201,7 @@ fn check_ram(memory: &MemoryStatus, bytes: u64, force: bool) -> Result<(), Failu
 
 /// What each host lacks if the guest fills `bytes` of memory.
 fn lacks(memory: &MemoryStatus, bytes: u64) -> Vec<String> {
-    let each = (bytes.saturating_sub(memory.used_bytes) >> 20) + MEMORY_MIB;
+    let each = (bytes.saturating_sub(memory.used_bytes) >> 20) + NODE_MEMORY_MIB_MIN;
     let lacks = memory.hosts.iter().filter_map(|host| {
         let node = &host.node;
         let Some(room) = host.room else {

@@ -366,6 +366,7 @@ pub fn invite(file: &Path, name: &str, key: Option<&Path>, operator: &OperatorKe
         }
     };
     invited.secrets.extend(secret);
+    crate::ssh::forget(file, name);
     Ok(text + &init::explain_line(name, &invited.to_string(), node.peer.ip()))
 }
 

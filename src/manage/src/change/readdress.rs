@@ -22,7 +22,7 @@ use crate::operator::OperatorKey;
 use crate::report::step;
 use crate::services::{self, MEMBER, NODE, RECORDER};
 use crate::waiting::runtime;
-use crate::{Exit, Failure, init, wait};
+use crate::{Exit, Failure, wait};
 
 /// A member that has just been restarted finds its quorum in twice this time.
 const ANSWER_WITHIN: Duration = Duration::from_secs(4);
@@ -111,7 +111,7 @@ fn parse(text: &str, site: &Site, hosts: &[Host]) -> Result<Host, Failure> {
         .find(|it| it.0 == name)
         .ok_or_else(|| usage(format!("the machine has no host {name:?}")))?;
     let peer = spelling::address(address, former.1.port()).map_err(usage)?;
-    if name == site.host && !init::is_own(peer.ip()) {
+    if name == site.host && !crate::neighbours::is_own(peer.ip()) {
         let what = format!("this host is {name}, and lacks the address {}", peer.ip());
         return Err(Failure::unchanged(
             Exit::Usage,

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use quorate_guest::settings::{Config, Witness};
 use quorate_membership::change::NODE_MEMBERS_MAX;
+use quorate_recorder::site::Site;
 use quorate_store::etcd::files::{self, FetchError};
 use quorate_store::etcd::status::survey;
 use quorate_store::etcd::url::{Member, Url};
@@ -17,8 +18,8 @@ use super::Join;
 use crate::fate::{self, fate};
 use crate::install::{self, Invitation, Prepared, SETTINGS, STATE};
 use crate::neighbours;
-use crate::report::{progress, step};
-use crate::services::{MEMBER, start_services};
+use crate::report::{note, progress, step};
+use crate::services;
 use crate::waiting::runtime;
 use crate::{Exit, Failure};
 
@@ -92,7 +93,7 @@ fn outdated(name: &str) -> Failure {
     Failure::unchanged(Exit::Config, what, fix)
 }
 
-/// Refuses if this host's member cannot begin the store.
+/// Refuses if this host's member cannot begin the store, and warns if that has only two members.
 pub(crate) fn check_first_host(config: &Config, url: &Url) -> Result<(), Failure> {
     let Config {
         node,
@@ -114,6 +115,11 @@ pub(crate) fn check_first_host(config: &Config, url: &Url) -> Result<(), Failure
             what,
             format!("if you do not need it, run `quorate destroy {}`", cluster.machine),
         ));
+    }
+    if url.members.len() == 2 {
+        note(
+            "warning: without a witness, the guest pauses if either host fails; `quorate node add --witness` adds one",
+        );
     }
     Ok(())
 }
@@ -186,12 +192,6 @@ pub fn of_witness(as_node: &Invitation, url: &Url) -> Invitation {
     }
 }
 
-/// Whether `invitation` is one of [`of_witness`].
-pub(super) fn is_of_witness(invitation: &Invitation) -> bool {
-    let table = invitation.cluster.parse::<toml::Table>();
-    table.is_ok_and(|table| table.contains_key("witness"))
-}
-
 /// What to do on a witness that is not needed any more.
 pub fn retire_witness(machine: &str) -> String {
     format!("run `quorate leave --force --machine {machine}`")
@@ -229,10 +229,12 @@ pub(super) fn join_as_witness(invitation: &Invitation, arguments: &Join) -> Resu
     if fate::of_witness(&witness)?.is_some() {
         return Err(outdated(&witness.name));
     }
+    let directory = staged.finish()?;
     step(format!(
         "{}: settings of witness {}\n",
-        staged.finish()?.display(),
+        directory.display(),
         witness.name
     ))?;
-    step(start_services(&witness.machine, &[MEMBER], arguments.start.no_start)?)
+    let site = Site::load(&directory.join(Witness::FILE))?;
+    step(services::start(&site, arguments.start.no_start)?)
 }

@@ -1,6 +1,7 @@
 //! The invitation that another host needs to join: one line of text, as secret as the cluster's key.
 
 use std::fmt;
+use std::net::SocketAddr;
 use std::str::FromStr;
 
 use base64::Engine;
@@ -41,6 +42,31 @@ pub struct InvitationError(&'static str);
 impl InvitationError {
     /// Its settings are not of the machine and node that it names.
     pub(super) const OTHER_NAMES: InvitationError = InvitationError("its settings name another machine or node");
+}
+
+impl Invitation {
+    /// Whether its settings are those of a witness, not of a node.
+    pub(crate) fn is_of_witness(&self) -> bool {
+        let table = self.cluster.parse::<toml::Table>();
+        table.is_ok_and(|table| table.contains_key("witness"))
+    }
+
+    /// For the host at `address`.
+    pub fn at(self, address: SocketAddr) -> Invited {
+        Invited {
+            invitation: self.to_string(),
+            node: self.node,
+            address,
+        }
+    }
+}
+
+/// An invitation as text, and the host that it is for.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Invited {
+    pub node: String,
+    pub address: SocketAddr,
+    pub invitation: String,
 }
 
 impl fmt::Display for Invitation {

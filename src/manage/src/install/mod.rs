@@ -15,7 +15,7 @@ mod invitation;
 mod resolvers;
 mod settings;
 
-pub use invitation::{Invitation, InvitationError, Secret};
+pub use invitation::{Invitation, InvitationError, Invited, Secret};
 pub use quorate_guest::settings::each_path;
 pub use quorate_host::rights::USER;
 pub use resolvers::name_servers;
@@ -27,11 +27,11 @@ use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, chown, fchown, lchown};
 use std::path::{Path, PathBuf};
 
-use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 use nix::unistd::User;
 use quorate_guest::files::{disks, progress, unpacked};
 use quorate_guest::settings::{Config, ConfigError, Disk, Files, LoggedSettings, ROOT_KEY, ROOT_PUB, Witness};
 use quorate_node::node::log_id;
+use quorate_recorder::site::Site;
 use toml::Table;
 
 use crate::{Exit, Failure};
@@ -135,7 +135,7 @@ impl Staged {
         let machine = invitation.machine.clone();
         let there = Path::new(SETTINGS).join(&machine);
         let replaces_witness = is_for_witness(invitation, &there);
-        if there.exists() && !replaces_witness {
+        if !is_free_for(invitation) {
             return Err(InstallError::Exists(there));
         }
         let user = User::from_name(USER).ok().flatten().ok_or(InstallError::NoUser)?;
@@ -161,8 +161,7 @@ impl Staged {
         fs::create_dir(&secrets).map_err(at(&secrets))?;
         fs::set_permissions(&secrets, PermissionsExt::from_mode(0o700)).map_err(at(&secrets))?;
         for (name, bytes) in &invitation.secrets {
-            let directory = if name == ROOT_KEY { root } else { &secrets };
-            write(&directory.join(name), bytes, 0o600)?;
+            write(&secret_file(root, name), bytes, 0o600)?;
         }
         if root.join(ROOT_KEY).exists() {
             let path = root.join(ROOT_PUB);
@@ -190,12 +189,62 @@ impl Staged {
     pub fn finish(self) -> Result<PathBuf, InstallError> {
         let to = Path::new(SETTINGS).join(&self.machine);
         if self.replaces_witness {
-            let exchanged = renameat2(AT_FDCWD, self.path(), AT_FDCWD, &to, RenameFlags::RENAME_EXCHANGE);
-            return exchanged.map_err(io::Error::from).map_err(at(&to)).map(|()| to);
+            return replace_contents(self.path(), &to).map_err(at(&to)).map(|()| to);
         }
         fs::rename(self.folder.path(), &to).map_err(at(&to))?;
         let _ = self.folder.keep(); // there is nothing left to remove
         Ok(to)
+    }
+}
+
+/// Gives the directory `to` of a witness the contents of `from`, which are those of a node.
+///
+/// ZFS before 2.2 cannot exchange two directories. So the files move one by one, and the host stays a witness until it has node.toml.
+fn replace_contents(from: &Path, to: &Path) -> io::Result<()> {
+    let names = |directory: &Path| {
+        fs::read_dir(directory)?
+            .map(|it| Ok(it?.file_name()))
+            .collect::<io::Result<Vec<_>>>()
+    };
+    let mut new = names(from)?;
+    new.sort_by_key(|name| name == "node.toml");
+    for name in &new {
+        File::open(to)?.sync_all()?;
+        match to.join(name) {
+            inner if inner.is_dir() => replace_contents(&from.join(name), &inner)?,
+            file => fs::rename(from.join(name), file)?,
+        }
+    }
+    File::open(to)?.sync_all()?;
+    for former in names(to)?
+        .iter()
+        .filter(|name| !new.contains(name))
+        .map(|name| to.join(name))
+    {
+        fs::remove_file(&former).or_else(|_| fs::remove_dir_all(&former))?;
+    }
+    Ok(())
+}
+
+/// Whether this host has no part in the machine of `invitation`, or is the witness that becomes its node.
+pub(crate) fn is_free_for(invitation: &Invitation) -> bool {
+    let directory = Path::new(SETTINGS).join(&invitation.machine);
+    !directory.exists() || is_for_witness(invitation, &directory)
+}
+
+/// This host's node or witness, if it has the name and all keys of `invitation`.
+pub(crate) fn installed_by(invitation: &Invitation) -> Option<Site> {
+    let directory = Path::new(SETTINGS).join(&invitation.machine);
+    let has = |(name, bytes): &Secret| fs::read(secret_file(&directory, name)).is_ok_and(|found| found == *bytes);
+    let site = Site::load(&directory.join("node.toml")).ok()?;
+    (site.host == invitation.node && invitation.secrets.iter().all(has)).then_some(site)
+}
+
+/// Where the settings in `directory` have the secret called `name`.
+fn secret_file(directory: &Path, name: &str) -> PathBuf {
+    match name {
+        ROOT_KEY => directory.join(name),
+        _ => directory.join("secrets").join(name),
     }
 }
 
@@ -411,4 +460,42 @@ pub fn all_settings() -> Vec<PathBuf> {
         .chain(of_machines("node.toml"))
         .chain(of_machines(Witness::FILE))
         .collect()
+}
+
+/// False also for a user who may not look.
+pub fn has_no_machine() -> bool {
+    let may_look = fs::read_dir(SETTINGS)
+        .err()
+        .is_none_or(|error| error.kind() == io::ErrorKind::NotFound);
+    may_look && all_settings().is_empty()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_witness_stays_one_until_it_has_all_files_of_a_node() {
+        let (new, present) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let (new, present) = (new.path(), present.path());
+        let fill = |directory: &Path, names: &[&str]| {
+            fs::create_dir_all(directory.join("secrets")).unwrap();
+            names
+                .iter()
+                .for_each(|name| fs::write(directory.join(name), name).unwrap());
+        };
+        let of_node = ["node.toml", "cluster.toml", "secrets/store.key", "secrets/node.key"];
+        // No file can take the place of a directory.
+        fill(present, &[Witness::FILE, "secrets/store.key", "secrets/former.key"]);
+        fs::create_dir(present.join("secrets/node.key")).unwrap();
+        fill(new, &of_node);
+        replace_contents(new, present).unwrap_err();
+        assert!(Witness::file_for(&present.join("node.toml")).is_some() && present.join("secrets/store.key").exists());
+
+        fs::remove_dir(present.join("secrets/node.key")).unwrap();
+        fill(new, &of_node);
+        replace_contents(new, present).unwrap();
+        assert!(of_node.iter().all(|name| present.join(name).is_file()));
+        assert!(!present.join(Witness::FILE).exists() && !present.join("secrets/former.key").exists());
+    }
 }

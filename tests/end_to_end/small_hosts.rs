@@ -1,0 +1,79 @@
+//! Hosts with the processors of virtual machines and mini PCs, which QEMU emulates, beside hosts with this one's.
+
+use std::process::Command;
+
+use harness::lab::gray::{small, start_wrapped};
+use harness::lab::{GuestKind, Lab, Setup, TIMEOUT};
+use harness::terminal::Terminal;
+use serde_json::Value;
+use tempfile::TempDir;
+
+/// The default of a Proxmox VM.
+const V2_WITH_AES: &str = "qemu64,+aes,+popcnt,+pni,+sse4.1,+sse4.2,+ssse3";
+/// x86-64-v2 without AES.
+const V2: &str = "Nehalem";
+
+fn start(model: &str, guest: GuestKind) -> Option<(Lab, TempDir)> {
+    let (program, model) = (harness::program(), format!("{model},check=off"));
+    let mut check = Command::new("qemu-x86_64-static");
+    let printed = check
+        .args(["-cpu", &model])
+        .arg(&program)
+        .args(["check", "--json"])
+        .output();
+    let (true, Ok(printed)) = (cfg!(target_arch = "x86_64"), printed) else {
+        harness::skip("it needs an x86-64 host with qemu-x86_64-static (Debian: qemu-user-static)");
+        return None;
+    };
+    let findings: Value = serde_json::from_slice(&printed.stdout).unwrap();
+    assert!(
+        findings[0]["found"].to_string().contains("TLS uses portable code"),
+        "{findings}"
+    );
+    guest.settings(); // builds it while this thread still reaches the packages
+    let emulate = format!(
+        "[ \"${{node##*/}}\" != node0 ] || exec qemu-x86_64-static -cpu {model} {} \"$@\"",
+        program.display()
+    );
+    start_wrapped(Setup { guest, ..small() }, &emulate)
+}
+
+/// The emulated host begins the store, and the quorum then needs it.
+#[test]
+#[ignore = "make soak"]
+fn each_small_processor_carries_a_failover() {
+    // Snowridge has the cores of a Celeron N5105, and Haswell has AVX2 without ADX.
+    for model in [V2, V2_WITH_AES, "Snowridge", "Haswell"] {
+        let fail_over = move || {
+            let Some((mut lab, _files)) = start(model, GuestKind::Freertos) else {
+                return;
+            };
+            let conversation = lab.converse();
+            lab.goes_on(&conversation);
+            lab.power_off(1);
+            lab.goes_on(&conversation);
+            lab.wait_for_checkpoint();
+            let transcript = conversation.finish();
+            assert_eq!((transcript.broken.as_deref(), transcript.bytes_lost()), (None, 0));
+            lab.assert_digests_equal();
+        };
+        std::thread::spawn(fail_over).join().expect(model); // each cluster has the namespaces of its thread
+    }
+}
+
+#[test]
+#[ignore = "make soak"]
+fn a_host_without_aes_and_avx_computes_the_same_pc() {
+    let Some((mut lab, _files)) = start(V2, GuestKind::PcShell) else {
+        return;
+    };
+    let mut shell = Terminal::open(&lab, lab.cluster.console_node(None).unwrap());
+    shell.wait_for("quorate# ", 5 * TIMEOUT);
+    lab.wait_for_checkpoint();
+    lab.power_off(2);
+    lab.cluster.wait_ready(5 * TIMEOUT).unwrap();
+    let mut shell = Terminal::open(&lab, 0);
+    shell.type_in("echo $((6 * 7))nd\r");
+    shell.wait("42nd");
+    lab.assert_digests_equal();
+}

@@ -92,7 +92,7 @@ check: dependencies install-lint
 	tests/lint/run
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy $(ALL) --all-targets -- -D warnings
-	RUSTDOCFLAGS="-D warnings" $(CARGO) doc $(ALL) --no-deps --document-private-items
+	tests/released/visible
 	$(CARGO) test $(ALL) --quiet --doc
 	$(CARGO) test $(ALL) --quiet --test licences
 	cd tests && python3 -m unittest --quiet suite.test

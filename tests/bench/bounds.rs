@@ -22,6 +22,8 @@ const PER_GB_MB: f64 = 30.0;
 const GOALS: &[(&str, Bound)] = &[
     ("default_gap_powered_off_p50_ms", AtMost(700.0)),
     ("default_gap_lost_network_p50_ms", AtMost(500.0)),
+    ("portable_ldap_ratio", AtMost(1.15)),
+    ("portable_in_ratio", AtLeast(0.7)),
     ("probes_idle_cpu_ratio", AtMost(1.1)),
     ("crowd_after_pause_s", AtMost(10.0)),
     ("overloaded_takeovers", AtMost(0.0)),

@@ -43,6 +43,7 @@ mod nic;
 mod noise;
 mod page;
 mod pc;
+mod portable;
 mod processor;
 mod qemu;
 mod recorder;
@@ -91,6 +92,7 @@ type Group = fn(&mut Figures);
 const GROUPS: &[(&str, Group)] = &[
     ("default", default_installation::measure),
     ("default_failover", default_installation::measure_failover),
+    ("portable", portable::measure),
     ("serving", serving::measure),
     ("serving_single", serving::measure_single),
     ("serving_held_out", serving::measure_held_out),

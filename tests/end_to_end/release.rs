@@ -45,8 +45,8 @@ const WITHOUT_PORTS: Release = Release {
     hardware: HARDWARE_OF_0_2,
 };
 const LATEST: Release = Release {
-    build: &["a07745f"],
-    version: "0.3.0",
+    build: &["d122213"],
+    version: "0.4.0",
     hardware: 3,
 };
 const OLD: &str = "0.1.0";

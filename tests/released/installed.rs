@@ -1,6 +1,7 @@
 //! A host on which a release has installed a PC with the built-in store: its `/etc` and `/var/lib`, its backups, and a saved machine.
 //!
 //! The guest got "a" before the snapshot `first` and the first backup. Then its settings changed, and it got "b" before the second backup.
+//! From 0.4.0 on, the host also has the history of all that, and a target for notifications.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -14,24 +15,25 @@ use crate::FOLDER;
 use crate::site::{Database, INSTALLED as PC, PROGRAM, Site, said, tool};
 
 /// Commits, and the hardware versions of their PCs.
-const RELEASES: [(&str, u8); 2] = [("3d90b67", 2), ("a07745f", 3)];
+const RELEASES: [(&str, u8); 3] = [("3d90b67", 2), ("a07745f", 3), ("d122213", 3)];
 const ARCHIVE: &str = "installed.tar.gz";
 const GUEST: &str = "board = \"pc-x86-64\"\ncpu = \"x86-64-v3\"\ncpus = 2\nram_mb = 64\nfirmware = \"pc.rom\"
 nic_model = \"e1000\"\ndisk = [{ image = \"root.img\", bus = \"ahci\" }]\n";
 const INIT: &str = "init pc --node a=127.0.0.1 --external 203.0.113.10 --forward tcp/80 --no-start --guest";
+const MAIL: &str = "ops@example.org";
 const ADDED_RULE: &str = "tcp/2222:22";
 
-/// The store's member on this host. It ends when this is dropped.
-struct Member(Child);
+/// The store's member or the recorder on this host. It ends when this is dropped.
+struct Service(Child);
 
-impl Member {
-    fn start(site: &Site) -> Member {
-        let log = File::create(site.path("member.log")).unwrap();
-        Member(site.command(PC, "store").stderr(log).spawn().unwrap())
+impl Service {
+    fn start(site: &Site, command: &str) -> Service {
+        let log = File::create(site.path(&format!("{command}.log"))).unwrap();
+        Service(site.command(PC, command).stderr(log).spawn().unwrap())
     }
 }
 
-impl Drop for Member {
+impl Drop for Service {
     fn drop(&mut self) {
         signal("-TERM", self.0.id());
         let _ = self.0.wait(); // it has ended either way
@@ -100,6 +102,11 @@ fn replayed(site: &Site) -> Value {
     serde_json::from_slice(&site.attempt(PC, "replay --json").stdout).unwrap()
 }
 
+fn events(site: &Site) -> Vec<Value> {
+    let lines = String::from_utf8(site.attempt(PC, "events --json").stdout).unwrap();
+    lines.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+}
+
 fn build_guest(site: &Site, hardware: u8) {
     let board = harness::source("machine/tests/programs/pc");
     let options = "-O2 -ffreestanding -nostdlib -mgeneral-regs-only -mno-red-zone -fno-pic -static -fno-stack-protector \
@@ -120,7 +127,7 @@ pub fn record(program: &Path, into: &Path) {
     build_guest(&site, release.expect("RELEASES names the commit").1);
     enter(&site);
     runs(&site, &format!("{INIT} guest.toml"));
-    let member = Member::start(&site);
+    let services = ["store", "recorder"].map(|command| Service::start(&site, command));
     let mut nodes = site.start(PC);
     nodes.type_in(b'a', "1 a");
     site.ends(PC, "snapshot create first", 0);
@@ -134,11 +141,16 @@ pub fn record(program: &Path, into: &Path) {
     nodes.type_in(b'b', "2 ab");
     nodes.checkpoint();
     site.ends(PC, "backup ../backups", 0);
+    site.ends(PC, &format!("notify add ops --mail {MAIL}"), 0);
+    nodes.wait_for("the last event", |_| {
+        events(&site).iter().any(|it| it.to_string().contains("notify add"))
+    });
+    fs::write(site.path("pc/events.json"), Value::from(events(&site)).to_string()).unwrap();
     nodes.stop();
     site.ends(PC, "replay --fork fork", 0);
     fs::rename(site.path("pc/fork/machine.quorate"), site.path("pc/forked.quorate")).unwrap();
     fs::remove_dir_all(site.path("pc/fork")).unwrap();
-    drop(member);
+    drop(services);
     fs::write(site.path("pc/replay.json"), replayed(&site).to_string()).unwrap();
     let archive = "tar --numeric-owner --sparse -czf archive --exclude=admin.sock* etc lib backups pc";
     tool(site.folder.path(), archive);
@@ -165,8 +177,28 @@ fn an_installed_pc_goes_on_with_its_built_in_store() {
         for (key, value) in then.as_object().unwrap() {
             assert_eq!(now[key], *value, "{key}");
         }
-        let _member = Member::start(site);
+        let _member = Service::start(site, "store");
         is_whole(site);
+    });
+}
+
+#[test]
+fn the_history_and_the_targets_of_notifications_stay() {
+    with_each_recording("etc lib pc", |site| {
+        if !site.path("pc/events.json").exists() {
+            return; // releases before 0.4.0 have no history
+        }
+        let then: Vec<Value> = serde_json::from_slice(&fs::read(site.path("pc/events.json")).unwrap()).unwrap();
+        assert!(Value::from(then.clone()).to_string().contains("snapshot create"));
+        let _services = ["store", "recorder"].map(|command| Service::start(site, command));
+        let mut nodes = site.start(PC);
+        nodes.wait_for("the recorder", |_| site.attempt(PC, "notify list").status.success());
+        assert!(site.ends(PC, "notify list", 0).contains("ops"));
+        let now = events(site);
+        for event in then {
+            let keeps = |it: &Value| event.as_object().unwrap().iter().all(|(key, value)| it[key] == *value);
+            assert!(now.iter().any(keeps), "{event} in {now:?}");
+        }
     });
 }
 
@@ -189,7 +221,7 @@ fn a_saved_pc_goes_on() {
         )
         .unwrap();
         runs(site, &format!("{INIT} saved.toml"));
-        let _member = Member::start(site);
+        let _member = Service::start(site, "store");
         site.start(PC).type_in(b'x', "3 abx");
     });
 }

@@ -98,6 +98,16 @@ fn machines_of_a07745f_go_on_in_postgres() {
     release_goes_on("a07745f", Database::Postgres);
 }
 
+#[test]
+fn machines_of_d122213_go_on_in_sqlite() {
+    release_goes_on("d122213", Database::Sqlite);
+}
+
+#[test]
+fn machines_of_d122213_go_on_in_postgres() {
+    release_goes_on("d122213", Database::Postgres);
+}
+
 /// The old program would take its last checkpoint, and compute something else from the entries that this program has answered.
 #[test]
 fn an_old_program_that_is_installed_later_does_not_get_the_machine() {

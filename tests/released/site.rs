@@ -13,7 +13,7 @@ use tempfile::TempDir;
 
 use crate::FOLDER;
 
-pub const RELEASES: [&str; 4] = ["9885944", "d552e9f", "3d90b67", "a07745f"];
+pub const RELEASES: [&str; 5] = ["9885944", "d552e9f", "3d90b67", "a07745f", "d122213"];
 pub const PROGRAM: &str = env!("CARGO_BIN_EXE_quorate");
 /// The store in the settings of a recording.
 pub const SQLITE: &str = "sqlite:../machines.db";

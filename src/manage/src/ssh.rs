@@ -1,6 +1,6 @@
 //! `--ssh`: runs `quorate join` on the invited hosts through the system's `ssh`, and waits until the machine is protected.
 //!
-//! Until then each invitation is in the directory [`JOINING`] beside this host's settings, where only root can read it. A repeated
+//! Until then each invitation is in the directory `joining` beside this host's settings, where only root can read it. A repeated
 //! command finds its invitations there, and so skips what it has done before.
 
 use std::fs;

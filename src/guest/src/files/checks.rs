@@ -1,4 +1,4 @@
-//! Opens the guest's files on a node's host so that every read is [checked](quorate_store::checked).
+//! Opens the guest's files on a node's host so that every read is [checked].
 //!
 //! A damaged piece comes from another host. A node also keeps it, and makes the tables; a command only uses them.
 

@@ -202,7 +202,7 @@ fn judge_memory(job: Job<'_>, free_mib: Option<u64>) -> Finding {
         _ if free_mib < least_mib => (format!("{least_mib} needed"), Verdict::Wrong),
         _ if free_mib < ample_mib => (format!("but up to {ample_mib} are needed under load"), Verdict::Look),
         Job::Any => (
-            format!("enough for a guest with {}", (free_mib - services_mib) / 9 * 8),
+            format!("enough for a guest with {} MiB", (free_mib - services_mib) / 9 * 8),
             Verdict::Good,
         ),
         _ => (format!("up to {ample_mib} needed"), Verdict::Good),

@@ -73,6 +73,7 @@ fn a_host_that_cannot_run_the_machine_is_refused_before_anything_is_written() {
     let invite = format!("{INIT} | grep -m 1 quorate1- >invitation; rm -r etc/quorate lib/quorate");
     for (lack, words) in [
         ("mount -t tmpfs none /dev/net", "TAP: |modprobe tun"),
+        ("mount -t tmpfs -o size=20m none /var/lib", "450 MiB to start"),
         (small, "100 MiB free, 264 needed"),
     ] {
         for command in [&*starting, "quorate join <invitation"] {

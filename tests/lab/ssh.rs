@@ -9,6 +9,18 @@ use crate::procedures::refuses;
 const INIT: &str = "quorate init door --node a=10.9.0.11 --node b=10.9.0.12 --witness c=10.9.0.13 --external 10.9.0.50 --forward all \
                     --guest /root/guest.toml --ssh";
 
+/// Three hosts with the package, of which a has a key for ssh.
+fn prepare() -> Option<Lab> {
+    let lab = Lab::boot_with(Layout::Floating, "openssh-server,sudo")?;
+    lab.on(
+        "a",
+        "ssh-keygen -q -t ed25519 -N '' -f /root/.ssh/id_ed25519
+         printf 'StrictHostKeyChecking accept-new\\nHost 10.9.0.13\\nUser pi\\n' >/root/.ssh/config",
+    );
+    HOSTS.iter().for_each(|host| install_package(&lab, host));
+    Some(lab)
+}
+
 /// Root on a logs in as root, but on c as a user with sudo.
 fn trust_a(lab: &Lab, host: &str) {
     let key = lab.on("a", "cat /root/.ssh/id_ed25519.pub");
@@ -43,17 +55,27 @@ fn protects(lab: &Lab, command: &str, hosts: usize) {
 
 #[test]
 #[ignore = "make soak"]
+fn the_advice_for_mistyped_addresses_leads_to_a_protected_machine() {
+    let Some(lab) = prepare() else { return };
+    ["b", "c"].iter().for_each(|host| trust_a(&lab, host));
+    let mistyped = INIT
+        .replace("10.9.0.12", "10.9.0.22")
+        .replace("--witness c=10.9.0.13", "--node c=10.9.0.33");
+    refuses(&lab, "a", &mistyped, "quorate node replace NAME=ADDRESS --ssh");
+    refuses(&lab, "a", "quorate node replace b=10.9.0.12 --ssh", "b cannot join yet");
+    lab.on("a", "systemctl restart --no-block quorate@door");
+    lab.wait("the new address", |lab| {
+        lab.try_on("a", "quorate config show | grep 10.9.0.12").is_ok() && lab.status("a").is_some()
+    });
+    refuses(&lab, "a", "quorate node replace b --ssh", "door is not protected");
+    protects(&lab, "quorate node replace c=10.9.0.13 --ssh", 3);
+}
+
+#[test]
+#[ignore = "make soak"]
 fn one_command_installs_extends_and_restores() {
-    let Some(mut lab) = Lab::boot_with(Layout::Floating, "openssh-server,sudo") else {
-        return;
-    };
+    let Some(mut lab) = prepare() else { return };
     lab.nodes = &["a", "b"];
-    lab.on(
-        "a",
-        "ssh-keygen -q -t ed25519 -N '' -f /root/.ssh/id_ed25519
-         printf 'StrictHostKeyChecking accept-new\\nHost 10.9.0.13\\nUser pi\\n' >/root/.ssh/config",
-    );
-    HOSTS.iter().for_each(|host| install_package(&lab, host));
     trust_a(&lab, "c");
     refuses(&lab, "a", INIT, "b (10.9.0.12) has not joined: `ssh 10.9.0.12` fails");
 
@@ -82,6 +104,8 @@ fn one_command_installs_extends_and_restores() {
     refuses(&lab, "a", add, "d (10.9.0.14) has not joined: a package is missing");
     install_package(&lab, "d");
     protects(&lab, add, 4);
+    refuses(&lab, "a", "quorate node replace d --ssh", "d works at 10.9.0.14");
+    refuses(&lab, "a", INIT, "already has a machine");
 
     lab.on("a", "quorate backup /root/backups");
     for host in ["a", "b", "c", "d"] {

@@ -22,7 +22,7 @@ use quorate_guest::copy::Directory;
 use quorate_guest::files::disks;
 use quorate_guest::settings::{Config, Disk, Witness};
 use quorate_host::space::Space;
-use quorate_manage::examine::{self, Job};
+use quorate_manage::examine::{self, Job, NODE_DISK_MIB_MIN};
 use quorate_manage::fate::{REMOVED, fate};
 use quorate_manage::install::{STATE, check_restored, clear_host};
 use quorate_manage::verdict::{Past, judge_on_host};
@@ -41,8 +41,6 @@ use crate::values::seconds;
 
 /// A peer in the same country answers within this time.
 const DIAL_MAX: Duration = Duration::from_secs(2);
-/// Settings and sockets need little; the guest's files are there already.
-const DISK_MIB: u64 = 50;
 /// So much of the guest's disks may be in a node's copy twice, until the next checkpoint.
 const CHANGING_MIB: u64 = 1024;
 
@@ -265,8 +263,8 @@ fn disk(config: &Config, about: &str, space: Space) -> Finding {
         guest.ram_mb.unwrap_or_default(),
         format!("{free} MiB free"),
     );
-    let needed = DISK_MIB + written + written.min(CHANGING_MIB) + 2 * memory;
-    if free < DISK_MIB {
+    let needed = NODE_DISK_MIB_MIN + written + written.min(CHANGING_MIB) + 2 * memory;
+    if free < NODE_DISK_MIB_MIN {
         Finding::new(about, found, Verdict::Wrong, "free some disk space")
     } else if free + (sectors >> 11) < needed {
         let found =

@@ -326,7 +326,7 @@ fn dispatch(cli: Cli, own: Result<PathBuf, Failure>) -> Result<(), Failure> {
         Command::Destroy(arguments) => removal::destroy(&arguments, named.transpose()?.as_deref()),
         Command::Invite(arguments) => config::nodes::invite(arguments, &file()?),
         Command::Config(command) => config::config(&command, file),
-        Command::Check(arguments) if named.is_none() && has_no_machine() => check::check_host(&arguments),
+        Command::Check(arguments) if named.is_none() && has_no_machine()? => check::check_host(&arguments),
         Command::Check(arguments) => check::check(&arguments, &Site::load(&own?)?),
         Command::Recorder => recorder::run(&own?),
         Command::Events(arguments) => events::events(&arguments, &Site::load(&own?)?),

@@ -24,6 +24,10 @@ use probes::{Disk, Processor};
 
 /// With less memory beside the guest's, a node cannot start.
 pub const NODE_MEMORY_MIB_MIN: u64 = 200;
+/// Settings and sockets need little.
+pub const NODE_DISK_MIB_MIN: u64 = 50;
+/// etcd allocates two files of 64 MB for its log, and a host counts only with 256 MiB free.
+const MEMBER_DISK_MIB_MIN: u64 = 400;
 /// These four are those of docs/reference/sizing.md.
 const NODE_MEMORY_MIB: u64 = 600;
 const MEMBER_MEMORY_MIB: u64 = 700;
@@ -254,15 +258,26 @@ fn storage(job: Job<'_>, directory: &Path, disk: &Disk) -> Finding {
     if !disk.has_links {
         found += "; it has no hard links, so a recovery needs room for a second copy of the guest";
     }
-    let needed_mib = job.sum(NODE_DISK_MIB, MEMBER_DISK_MIB) + 3 * job.guest_mib();
-    let short = (disk.free_mib < needed_mib).then(|| {
-        let flaw = format!("the machine needs up to {needed_mib} MiB beside the guest's disks");
-        (flaw, "free some space, or mount a larger disk at /var/lib/quorate")
-    });
-    match disk.file_system.as_ref().and_then(flaw_of).or(short) {
-        Some((flaw, remedy)) => Finding::new("file system", format!("{found}; {flaw}"), Verdict::Look, remedy),
-        None => Finding::good("file system", found),
-    }
+    let flaw = disk.file_system.as_ref().and_then(flaw_of);
+    found.extend(flaw.iter().map(|(flaw, _)| format!("; {flaw}")));
+    let least_mib = job.sum(NODE_DISK_MIB_MIN, MEMBER_DISK_MIB_MIN);
+    let ample_mib = job.sum(NODE_DISK_MIB, MEMBER_DISK_MIB) + 3 * job.guest_mib();
+    let more_room = "free some space, or mount a larger disk at /var/lib/quorate";
+    let (lack, verdict, remedy) = match flaw {
+        _ if disk.free_mib < least_mib => (
+            format!("; the services need {least_mib} MiB to start"),
+            Verdict::Wrong,
+            more_room,
+        ),
+        _ if disk.free_mib < ample_mib => (
+            format!("; the machine needs up to {ample_mib} MiB beside the guest's disks"),
+            Verdict::Look,
+            more_room,
+        ),
+        Some((_, remedy)) => (String::new(), Verdict::Look, remedy),
+        None => (String::new(), Verdict::Good, ""),
+    };
+    Finding::new("file system", found + &lack, verdict, remedy)
 }
 
 fn unusable(directory: &Path, error: &io::Error) -> Finding {
@@ -272,7 +287,7 @@ fn unusable(directory: &Path, error: &io::Error) -> Finding {
             "file system",
             found,
             Verdict::Wrong,
-            "mount a writable ext4, XFS or ZFS with free space at /var/lib/quorate",
+            "mount a writable file system with free space, such as ext4, at /var/lib/quorate",
         ),
         false => Finding::new("file system", found, Verdict::Unknown, "run this command as root"),
     }

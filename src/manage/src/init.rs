@@ -136,6 +136,10 @@ impl NewMachine {
 }
 
 pub fn init(arguments: &NewMachine) -> Result<(), Failure> {
+    // First, because that machine has the ports and the address which the checks below would find taken.
+    if let Some(directory) = Some(Path::new(install::SETTINGS).join(&arguments.name)).filter(|it| it.exists()) {
+        return Err(InstallError::Exists(directory).into());
+    }
     let (peers, witness) = arguments.hosts();
     let here = this_node(&peers, arguments.this.as_ref())?;
     let (store, secrets) = store_and_secrets(arguments.store.as_deref(), &peers, witness.as_ref())?;

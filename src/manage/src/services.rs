@@ -27,14 +27,16 @@ pub(super) fn has_systemd() -> bool {
 }
 
 pub fn systemctl(arguments: &[&str]) -> Result<(), Failure> {
-    match Command::new("systemctl").args(arguments).status() {
-        Ok(status) if status.success() => Ok(()),
-        _ => Err(Failure::new(
-            Exit::Temporary,
-            format!("`systemctl {}` has failed", arguments.join(" ")),
-            "check that the package is installed, and run that yourself; the settings are complete",
-        )),
-    }
+    let said = match Command::new("systemctl").args(arguments).output() {
+        Ok(output) if output.status.success() => return Ok(()),
+        Ok(output) => String::from_utf8_lossy(&output.stderr).trim().replace('\n', " "),
+        Err(error) => error.to_string(),
+    };
+    Err(Failure::new(
+        Exit::Temporary,
+        format!("`systemctl {}` has failed: {said}", arguments.join(" ")),
+        "check that the package is installed and the unit is not masked, and run that yourself; the settings are complete",
+    ))
 }
 
 /// What systemd says of a `unit`.

@@ -3,6 +3,7 @@
 //! Until then each invitation is in the directory `joining` beside this host's settings, where only root can read it. A repeated
 //! command finds its invitations there, and so skips what it has done before.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::io::{self, BufRead, BufReader, Write};
 use std::os::unix::fs::DirBuilderExt;
@@ -95,31 +96,32 @@ impl Ssh {
     pub fn complete(&self, file: &Path) -> Result<(), Failure> {
         let (site, mut all) = (Site::load(file)?, self.kept(file));
         all.retain(|it| site.peers().iter().any(|(name, _)| *name == it.node));
-        let mut failures = Vec::new();
+        let (mut failures, mut fixes) = (Vec::new(), BTreeSet::new());
         for invited in &all {
             let host = format!("{} ({})", invited.node, invited.address.ip());
             step(format!("running `quorate join` on {host}\n"))?;
-            failures.extend(
-                self.join(invited)
-                    .err()
-                    .map(|why| format!("{host} has not joined: {why}")),
-            );
+            if let Err((why, fix)) = self.join(invited) {
+                failures.push(format!("{host} has not joined: {}", why.trim_end_matches('.')));
+                fixes.insert(fix);
+            }
         }
         if !failures.is_empty() {
-            let fix = "correct that, and repeat this command, which then does only what is left; \
-                       for a mistyped address, run `quorate node replace NAME=ADDRESS --ssh`";
+            let fixes = Vec::from_iter(fixes).join("\n  ");
+            let fix = format!("{fixes}\n  then repeat this command, which does only what is left");
             return Err(Failure::new(Exit::Temporary, failures.join("; "), fix));
         }
         if has_systemd() && !self.no_start && !all.is_empty() {
             let names = Vec::from_iter(all.into_iter().map(|it| it.node));
             step(wait::until_joined(file, &names, PROTECTED_WITHIN)?)?;
+            // Also those that another command has left.
+            wait::working(&site)?.iter().for_each(|(name, _)| forget(file, name));
         }
         self.kept(file).iter().for_each(|it| forget(file, &it.node));
         Ok(())
     }
 
-    /// Passes on what the other host says. An error says why that host has not joined.
-    fn join(&self, invited: &Invited) -> Result<(), String> {
+    /// Passes on what the other host says. An error says why that host has not joined, and what to do.
+    fn join(&self, invited: &Invited) -> Result<(), (String, &'static str)> {
         let run = || {
             let (output, writer) = io::pipe()?;
             let mut ssh = Command::new("ssh")
@@ -145,17 +147,36 @@ impl Ssh {
             });
             Ok::<_, io::Error>((ssh.wait()?, said))
         };
-        let (status, said) = run().map_err(|error| format!("cannot run ssh: {error}"))?;
-        match status.code() {
-            Some(0) => Ok(()),
-            Some(SSH_FAILED) => Err(format!("`ssh {}` fails: {said}", invited.address.ip())),
-            Some(NOT_FOUND) => Err(format!("a package is missing there: {said}")),
-            Some(code) if code == Exit::Usage as i32 && !said.starts_with("quorate: ") => {
-                Err("its quorate is too old for --ssh".to_owned())
-            }
-            _ if said.is_empty() => Err(format!("ssh has ended with {status}")),
-            _ => Err(said.trim_start_matches("quorate: ").to_owned()),
-        }
+        let (status, said) =
+            run().map_err(|error| (format!("cannot run ssh: {error}"), "check that ssh is installed here"))?;
+        Err(match status.code() {
+            Some(0) => return Ok(()),
+            Some(SSH_FAILED) => (
+                format!("`ssh {}` fails: {said}", invited.address.ip()),
+                "run that ssh as root until it works, and accept the host's key; if the address is mistyped, run \
+                 `quorate node replace NAME=ADDRESS --ssh` instead",
+            ),
+            Some(NOT_FOUND) => (
+                format!("a package is missing there: {said}"),
+                "install the package quorate there, and sudo if ssh logs in as another user than root",
+            ),
+            Some(code) if code == Exit::Usage as i32 && !said.starts_with("quorate: ") => (
+                "its quorate is too old for --ssh".to_owned(),
+                "install this host's version there",
+            ),
+            _ if said.starts_with("sudo: ") => (
+                said,
+                "let ssh log in as root, or as a user whose sudo needs no password",
+            ),
+            _ if said.is_empty() => (
+                format!("ssh has ended with {status}"),
+                "check the connection to that host",
+            ),
+            _ => (
+                said.trim_start_matches("quorate: ").to_owned(),
+                "do what that host has advised above",
+            ),
+        })
     }
 }
 

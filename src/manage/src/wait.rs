@@ -3,9 +3,11 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use quorate_membership::Host;
 use quorate_recorder::site::Site;
 use quorate_recorder::survey::Survey;
 use quorate_store::{Etcd, Missing};
+use tokio::runtime::Runtime;
 
 use crate::report::{note, step};
 use crate::waiting::runtime;
@@ -15,6 +17,8 @@ const STORE_TIMEOUT: Duration = Duration::from_secs(10);
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// A node's word on the members can be so old.
 const STEADY: Duration = Duration::from_secs(4);
+/// When the invited hosts work, the verdict on the others settles within this time.
+const OTHERS_WITHIN: Duration = Duration::from_secs(30);
 
 /// Waits until the machines with the settings in `files` can bear the loss of this host, or of `any` one.
 pub fn until_spare(files: &[PathBuf], any: bool, timeout: Option<Duration>) -> Result<(), Failure> {
@@ -34,16 +38,28 @@ pub fn until_spare(files: &[PathBuf], any: bool, timeout: Option<Duration>) -> R
 /// Waits until the `hosts` work for the machine with the settings in `file`, and any one host may fail if there are enough for that.
 /// Returns what to tell.
 pub(crate) fn until_joined(file: &Path, hosts: &[String], timeout: Duration) -> Result<String, Failure> {
-    let (runtime, mut verdict) = (runtime()?, String::new());
+    let (runtime, mut verdict, mut joined_at) = (runtime()?, String::new(), None);
     let fix = "`quorate check` on each host says why; repeat this command to wait longer";
     until_clear(Some(timeout), fix, || {
         let site = Site::load(file)?;
-        let survey = runtime.block_on(async { Ok::<_, Failure>(Survey::take(&site, &site.hosts()?).await) })?;
+        let survey = survey(&runtime, &site)?;
         let Some(tolerance) = &survey.tolerance else {
             return Ok(format!("{}: this host's node does not answer", site.machine));
         };
-        let is_done =
-            hosts.iter().all(|host| survey.works(host)) && (tolerance.spare_hosts > 0 || !site.can_be_protected());
+        let have_joined = hosts.iter().chain([&site.host]).all(|host| survey.works(host));
+        let is_done = have_joined && (tolerance.spare_hosts > 0 || !site.can_be_protected());
+        joined_at = have_joined.then(|| joined_at.unwrap_or_else(Instant::now));
+        if !is_done && joined_at.is_some_and(|at| at.elapsed() > OTHERS_WITHIN) {
+            let what = format!(
+                "all invited hosts have joined, but {} is not protected: {}",
+                site.machine, tolerance.summary
+            );
+            return Err(Failure::new(
+                Exit::Temporary,
+                what,
+                "run `quorate check` on the hosts that this names, or let them join",
+            ));
+        }
         let not = if tolerance.spare_hosts > 0 { "" } else { "not " };
         verdict = format!("{} runs, and is {not}protected: {}\n", site.machine, tolerance.summary);
         Ok(match &tolerance.reasons[..] {
@@ -53,6 +69,20 @@ pub(crate) fn until_joined(file: &Path, hosts: &[String], timeout: Duration) -> 
         })
     })?;
     Ok(verdict)
+}
+
+/// Those of the hosts of `site` that work now.
+pub(crate) fn working(site: &Site) -> Result<Vec<Host>, Failure> {
+    let survey = survey(&runtime()?, site)?;
+    Ok(site
+        .peers()
+        .into_iter()
+        .filter(|(name, _)| survey.works(name))
+        .collect())
+}
+
+fn survey(runtime: &Runtime, site: &Site) -> Result<Survey, Failure> {
+    runtime.block_on(async { Ok(Survey::take(site, &site.hosts()?).await) })
 }
 
 /// Waits until `obstacles` has named none for a while.
@@ -88,7 +118,7 @@ fn until_clear(
 /// Of two hosts that wait at once, one gets the turn. The other one waits again, and then sees that restart.
 pub(crate) fn until_bearable(site: &Site) -> Result<(), Failure> {
     let (runtime, url) = (runtime()?, site.store.url());
-    let survey = runtime.block_on(async { Ok::<_, Failure>(Survey::take(site, &site.hosts()?).await) })?;
+    let survey = survey(&runtime, site)?;
     if !site.can_be_protected() || survey.tolerance.is_some_and(|it| it.spare_hosts < 0) {
         return Ok(());
     }

@@ -6,9 +6,7 @@ use clap::Args;
 use quorate_manage::change::nodes::{self, Role};
 use quorate_manage::change::{Change, readdress};
 use quorate_manage::init::explain_line;
-use quorate_manage::install::Invited;
 use quorate_manage::operator::OperatorKey;
-use quorate_manage::ssh::Ssh;
 use quorate_protocol::log::signing::PublicKey;
 
 use super::change::ChangeArgs;
@@ -79,34 +77,15 @@ pub(crate) fn add(
     role: Role,
     file: impl FnOnce() -> Result<PathBuf, Failure>,
 ) -> Result<(), Failure> {
-    let file = file();
-    let ssh = it.ssh.then(|| Ssh::new(&(&it.node, role), false)).transpose()?;
-    if let Some(ssh) = &ssh
-        && ssh.resume(&[file.clone()?])?
-    {
-        return Ok(());
+    let options = it.change.options();
+    let mut change = Change::begin(&options, file)?;
+    if it.ssh {
+        return nodes::add_through_ssh(&mut change, &it.node, role);
     }
-    let added = nodes::add(
-        &mut Change::begin(&it.change.options(), || file.clone())?,
-        &it.node,
-        role,
-        it.node_key,
-    )?;
+    let added = nodes::add(&mut change, &it.node, role, it.node_key)?;
     let (name, peer) = &added.host;
     match &added.invitation {
         _ if it.change.json => print_json(&added),
-        Some(invitation) if let Some(ssh) = ssh => {
-            let (node, address, invitation, file) = (name.clone(), *peer, invitation.clone(), file?);
-            ssh.keep(
-                &file,
-                &[Invited {
-                    node,
-                    address,
-                    invitation,
-                }],
-            )?;
-            ssh.complete(&file)
-        }
         Some(invitation) => print(explain_line(name, invitation, peer.ip()).as_bytes()),
         None if it.change.dry_run || added.is_in_file => Ok(()),
         None => {

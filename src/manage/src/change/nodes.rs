@@ -11,6 +11,7 @@ use quorate_membership::change::{Action, Command, Facts, Refusal, Wish};
 use quorate_node::admin;
 use quorate_protocol::log::NodeId;
 use quorate_protocol::log::signing::PublicKey;
+use quorate_recorder::site::Site;
 use quorate_store::etcd::status;
 use quorate_store::etcd::url::Member;
 use toml::{Table, Value};
@@ -18,9 +19,10 @@ use toml::{Table, Value};
 use super::{Change, ChangeOptions, Changed};
 use super::{facts, minority};
 use crate::init::{self, built_in};
-use crate::install::{self, Invitation, Secret, at};
+use crate::install::{self, Invitation, Invited, Secret, at};
 use crate::operator::OperatorKey;
 use crate::report::note;
+use crate::ssh::{self, Ssh};
 use crate::waiting::listening;
 use crate::waiting::runtime;
 use crate::{Exit, Failure};
@@ -167,7 +169,11 @@ fn wait_until_out(change: &mut Change<'_>, command: &mut Command) -> Result<(Res
 
 /// Removes the node or the witness called `name`, and returns when its member has left the store.
 pub fn take_out(change: &mut Change<'_>, name: &str) -> Result<Changed, Failure> {
-    Ok(carry_out(change, Command::new(name, Wish::Remove), None)?.changed)
+    let changed = carry_out(change, Command::new(name, Wish::Remove), None)?.changed;
+    if let Some(host) = change.host.as_ref().filter(|_| !change.arguments.dry_run) {
+        ssh::forget(&host.file, name);
+    }
+    Ok(changed)
 }
 
 /// What a new host becomes.
@@ -219,6 +225,49 @@ pub fn add(change: &mut Change<'_>, host: &str, role: Role, node_key: Option<Pub
         host: (name, peer),
         is_in_file: left.is_some(),
     })
+}
+
+/// The same with `--ssh`: the `host` joins, too.
+pub fn add_through_ssh(change: &mut Change<'_>, host: &str, role: Role) -> Result<(), Failure> {
+    let (file, cluster) = (change.host_with_files()?.file.clone(), change.present.cluster()?);
+    let wanted = name_and_address(host, role == Role::Successor, &cluster, &facts::witnesses(change))?;
+    let ssh = Ssh::new(&(&wanted, role), false)?;
+    if ssh.resume(std::slice::from_ref(&file))? {
+        return Ok(());
+    }
+    // That host would lose its place, and could not join again while it has its settings.
+    if role == Role::Successor && crate::wait::working(&Site::load(&file)?)?.contains(&wanted) {
+        let why = format!(
+            "{} works at {}, so there is nothing to replace",
+            wanted.0,
+            wanted.1.ip()
+        );
+        let fix =
+            "to install that host anew, run `quorate leave` there, and `quorate node add NAME=ADDRESS --ssh` here";
+        return Err(Failure::unchanged(Exit::Usage, why, fix));
+    }
+    let added = add(change, host, role, None)?;
+    let ((node, address), invitation) = (
+        added.host,
+        added.invitation.expect("it has a new key, and this is no dry run"),
+    );
+    ssh.keep(
+        &file,
+        &[Invited {
+            node,
+            address,
+            invitation,
+        }],
+    )?;
+    if added.is_in_file {
+        let what = format!("{} cannot join yet", wanted.0);
+        return Err(Failure::new(
+            Exit::Temporary,
+            what,
+            "take the steps above, and then repeat this command, which lets it join",
+        ));
+    }
+    ssh.complete(&file)
 }
 
 #[derive(serde::Serialize)]
@@ -366,7 +415,7 @@ pub fn invite(file: &Path, name: &str, key: Option<&Path>, operator: &OperatorKe
         }
     };
     invited.secrets.extend(secret);
-    crate::ssh::forget(file, name);
+    ssh::forget(file, name);
     Ok(text + &init::explain_line(name, &invited.to_string(), node.peer.ip()))
 }
 

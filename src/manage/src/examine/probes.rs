@@ -55,8 +55,8 @@ pub(super) struct Disk {
 
 /// Fails if the services could not keep their files in `directory`.
 pub(super) fn disk(directory: &Path) -> io::Result<Disk> {
-    let probe = tempfile::Builder::new().prefix(".probe-").tempfile_in(directory)?;
-    let (file, second_name) = (probe.as_file(), probe.path().with_added_extension("link"));
+    // It has no name, so an interrupted command leaves nothing.
+    let file = &tempfile::tempfile_in(directory)?;
     let lacks = |what: &str, error: io::Error| io::Error::other(format!("its file system has no {what}: {error}"));
     file.try_lock().map_err(|error| lacks("locks", error.into()))?;
     // The files have keys, and the guest's memory.
@@ -64,16 +64,21 @@ pub(super) fn disk(directory: &Path) -> io::Result<Disk> {
     if file.metadata()?.mode() & 0o077 != 0 {
         return Err(lacks("permissions", io::ErrorKind::Unsupported.into()));
     }
-    let has_links = fs::hard_link(&probe, &second_name).and_then(|()| fs::remove_file(&second_name));
     let fsync = median_fsync(file)?;
     let hole = FallocateFlags::FALLOC_FL_PUNCH_HOLE | FallocateFlags::FALLOC_FL_KEEP_SIZE;
     Ok(Disk {
         file_system: FileSystem::at(directory),
         free_mib: Space::at(directory).map_or(0, |space| space.free_bytes >> 20),
         has_holes: fallocate(file, hole, 0, BLOCK.len() as i64).is_ok(),
-        has_links: has_links.is_ok(),
+        has_links: link(directory).is_ok(),
         fsync,
     })
+}
+
+fn link(directory: &Path) -> io::Result<()> {
+    let file = tempfile::NamedTempFile::new_in(directory)?;
+    let second_name = file.path().with_added_extension("link");
+    fs::hard_link(&file, &second_name).and_then(|()| fs::remove_file(second_name))
 }
 
 /// Like etcd's log, the file has its length before the writes that count.

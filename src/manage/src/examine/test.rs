@@ -84,6 +84,8 @@ fn file_systems_are_judged_by_type_and_room() {
     for (kind, block_bytes, free_mib, verdict, words) in [
         ("ext4", 4096, 9000, Verdict::Good, "ext4 at /var, 9000 MiB"),
         ("ext4", 4096, 7000, Verdict::Look, "7072 MiB"),
+        ("ext4", 4096, 440, Verdict::Wrong, "450 MiB to start"),
+        ("tmpfs", 4096, 19, Verdict::Wrong, "power cut|450 MiB to start"),
         ("zfs", 128 << 10, 9000, Verdict::Look, "128 KiB|recordsize=16K"),
         ("zfs", 16 << 10, 9000, Verdict::Good, "zfs"),
         ("tmpfs", 4096, 9000, Verdict::Look, "power cut"),

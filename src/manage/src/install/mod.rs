@@ -462,12 +462,14 @@ pub fn all_settings() -> Vec<PathBuf> {
         .collect()
 }
 
-/// False also for a user who may not look.
-pub fn has_no_machine() -> bool {
-    let may_look = fs::read_dir(SETTINGS)
-        .err()
-        .is_none_or(|error| error.kind() == io::ErrorKind::NotFound);
-    may_look && all_settings().is_empty()
+/// Fails for a user who may not look.
+pub fn has_no_machine() -> Result<bool, Failure> {
+    match fs::read_dir(SETTINGS) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            Err(Failure::of_file(&error, format!("{SETTINGS}: {error}")))
+        }
+        _ => Ok(all_settings().is_empty()),
+    }
 }
 
 #[cfg(test)]

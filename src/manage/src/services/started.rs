@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use quorate_history::Text;
 use quorate_node::admin::{self, waits::waits_for};
 use quorate_recorder::site::Site;
-use quorate_store::etcd::status::whole_members;
+use quorate_store::etcd::status::{MemberState, whole_members};
 
 use super::{MEMBER, RESTARTS_MAX, Service, property};
 use crate::report::progress;
@@ -34,7 +34,7 @@ pub(super) fn wait(site: &Site, service: Service) -> Result<String, Failure> {
     let (begun, restarts_before, _progress) = (Instant::now(), restarts(), progress("waiting for the service", None));
     loop {
         let is_late = begun.elapsed() > STARTS_WITHIN;
-        let Some(awaited) = awaited(site, service)? else {
+        let Some(silence) = silence(site, service)? else {
             return Ok(format!("{unit} runs\n"));
         };
         if state(&unit) == "failed" || restarts() > restarts_before + RESTARTS_MAX {
@@ -45,6 +45,19 @@ pub(super) fn wait(site: &Site, service: Service) -> Result<String, Failure> {
             return Err(failure(&tap, &unit));
         }
         if is_late {
+            let awaited = match silence {
+                Silence::Waits(awaited) => awaited,
+                Silence::EtcdFails(fault) => {
+                    let fix = format!(
+                        "the settings are complete; `journalctl -u {unit}` has more, and the service goes on trying"
+                    );
+                    return Err(Failure::new(
+                        Exit::Temporary,
+                        format!("{unit} does not start: {fault}"),
+                        fix,
+                    ));
+                }
+            };
             return match property(&unit, "MainPID").filter(|pid| pid != "0") {
                 Some(_) => Ok(format!(
                     "{unit} runs, but is not ready yet: {awaited}; `quorate check` shows its state\n"
@@ -61,21 +74,31 @@ pub(super) fn wait(site: &Site, service: Service) -> Result<String, Failure> {
     }
 }
 
-/// What the service waits for; `None`: it answers.
-fn awaited(site: &Site, service: Service) -> Result<Option<String>, Failure> {
+/// Why a service does not answer.
+enum Silence {
+    Waits(String),
+    /// The member runs, but its etcd does not.
+    EtcdFails(String),
+}
+
+/// `None`: the service answers.
+fn silence(site: &Site, service: Service) -> Result<Option<Silence>, Failure> {
     if let Some(config) = site.node.as_ref().filter(|_| service != MEMBER) {
         let socket = &config.admin.socket;
-        let is_silent = admin::client::status(socket).is_err();
-        return Ok(is_silent.then(|| waits_for(socket).unwrap_or_else(|| "it does not answer".to_owned())));
+        let awaited = || waits_for(socket).unwrap_or_else(|| "it does not answer".to_owned());
+        return Ok(admin::client::status(socket)
+            .is_err()
+            .then(|| Silence::Waits(awaited())));
     }
     let members = runtime()?.block_on(whole_members(&site.store.url(), &site.machine))?;
     let own = members
         .into_iter()
         .find(|it| it.member == site.host && !it.state.is_up());
-    Ok(own.map(|it| {
-        it.fault
-            .clone()
-            .unwrap_or_else(|| format!("this host's member is {}", it.state))
+    Ok(own.map(|it| match (it.state, it.fault.clone()) {
+        (MemberState::Failed, Some(fault)) => Silence::EtcdFails(fault),
+        (state, fault) => Silence::Waits(fault.unwrap_or_else(|| {
+            format!("this host's member is {state}; the other hosts must run, and firewalls must pass the ports of requirements.md")
+        })),
     }))
 }
 

@@ -55,8 +55,8 @@ const NAMES: &str = "/run/netns";
 pub enum TopologyError {
     /// The kernel refuses namespaces to this user.
     #[error(
-        "cannot create namespaces ({0}); run as root, or allow unprivileged user namespaces \
-         (sysctl kernel.unprivileged_userns_clone=1) and access to /dev/net/tun"
+        "cannot create namespaces ({0}); run as root, or allow unprivileged user namespaces{switches} and access to /dev/net/tun",
+        switches = closed_switches(Path::new("/proc/sys"))
     )]
     Namespaces(io::Error),
     /// No TAPs for this user.
@@ -70,6 +70,24 @@ pub enum TopologyError {
         /// What it printed, or why it could not run.
         message: String,
     },
+}
+
+/// The command that sets those sysctls below `directory` which keep users from namespaces, in parentheses. Empty if none does.
+fn closed_switches(directory: &Path) -> String {
+    // The name, the value that forbids, and one that allows. With Ubuntu's switch, a user gets namespaces, but no capabilities there.
+    let switches = [
+        ("kernel.unprivileged_userns_clone", "0", "1"),
+        ("kernel.apparmor_restrict_unprivileged_userns", "1", "0"),
+        ("user.max_user_namespaces", "0", "1024"),
+    ];
+    let closed = switches.iter().filter_map(|(name, forbids, allows)| {
+        let value = std::fs::read_to_string(directory.join(name.replace('.', "/"))).ok()?;
+        (value.trim() == *forbids).then(|| format!(" {name}={allows}"))
+    });
+    match closed.collect::<String>() {
+        settings if settings.is_empty() => settings,
+        settings => format!(" (sysctl{settings})"),
+    }
 }
 
 /// Move the calling thread, and the threads and processes it starts from now on, into fresh namespaces. Without root
@@ -539,4 +557,28 @@ fn run(program: &str, arguments: &[&str]) -> Result<(), TopologyError> {
         return Ok(());
     }
     Err(failed(String::from_utf8_lossy(&output.stderr).trim().to_owned()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_hint_names_the_switch_that_is_closed() {
+        let directory = tempfile::tempdir().unwrap();
+        std::fs::create_dir(directory.path().join("kernel")).unwrap();
+        let after = |name: &str, value: &str| {
+            std::fs::write(directory.path().join("kernel").join(name), value).unwrap();
+            closed_switches(directory.path())
+        };
+        assert_eq!(
+            after("unprivileged_userns_clone", "0\n"),
+            " (sysctl kernel.unprivileged_userns_clone=1)"
+        );
+        assert_eq!(after("unprivileged_userns_clone", "1\n"), "");
+        assert_eq!(
+            after("apparmor_restrict_unprivileged_userns", "1\n"),
+            " (sysctl kernel.apparmor_restrict_unprivileged_userns=0)"
+        );
+    }
 }

@@ -6,6 +6,7 @@
 #   make package the Debian package, target/package  make lab     three hosts with it, to play with
 #   make soak    every test, for hours (ONLY=NAME: some)  make guests  only build the guests' software
 #   make guest-debian  only build the Debian guest (minutes the first time)
+#   make package ARCH=arm64  the package for arm64 hosts, from a host of either kind
 #   make web     the page of the browser console (needs npm); the next build of the program embeds it
 # Each installs what it misses when it runs as root on Debian (tests/install); otherwise it says what is missing.
 
@@ -17,13 +18,16 @@ SEEDS ?= 2000
 ROUNDS ?= 20
 # make lab: switch (a floating address on one switch), bridge (the guest on the hosts' segment) or anycast (two routers with BGP)
 LAB ?= switch
+# make package: Debian's name of the architecture. Only the command line sets ARCH, which has other meanings in the environment.
+OWN_ARCH := $(shell dpkg --print-architecture 2>/dev/null)
+ARCH := $(OWN_ARCH)
 # Other people's disks that only slow tests boot
 IMAGES := alpine-arm64 alpine-x86-64 debian-arm64 installer-arm64 installer-x86-64 live-x86-64
 # Always the whole workspace: another choice of packages has other features, and is compiled again.
 ALL := --release --workspace
 export RUSTC_WRAPPER ?= $(CURDIR)/tests/rustc
 
-.PHONY: demo test test-all test-slice test-slow run-tests dependencies test-programs all-guests bench check soak package lab web guests guest-debian guest-pc guest-micropython guest-images clients install-build install-web install-lint install-debian install-postgresql install-etcd install-quick install-test install-soak
+.PHONY: demo test test-all test-slice test-slow run-tests dependencies test-programs all-guests bench check soak package lab web guests guest-debian guest-pc guest-micropython guest-images clients install-build install-cross install-web install-lint install-debian install-postgresql install-etcd install-quick install-test install-soak
 
 # What is built on the way is told on standard error: standard output belongs to the demo (DEMO="--json").
 # DEMO="--guest door" needs the program of an intruder, which is never installed.
@@ -98,9 +102,18 @@ check: dependencies install-lint
 	cd tests && python3 -m unittest --quiet suite.test
 	@tests/suite/dependencies keep
 
+ifeq ($(ARCH),$(OWN_ARCH))
 package: install-build web
 	@$(CARGO) build --release --bin quorate
-	@systemd/build-deb target/release/quorate target/package
+	@systemd/build-deb $${CARGO_TARGET_DIR:-target}/release/quorate target/package
+else ifeq ($(ARCH),arm64)
+package: install-build install-cross web
+	@systemd/cross-cargo build --release --bin quorate
+	@systemd/build-deb $${CARGO_TARGET_DIR:-target}/aarch64-unknown-linux-gnu/release/quorate target/package
+else
+package:
+	$(error this host builds no package for ARCH=$(ARCH): leave ARCH out for its own architecture, or write ARCH=arm64)
+endif
 
 lab: guests install-test package
 	@QUORATE_LAB=$(LAB) $(CARGO) test $(ALL) --quiet --test lab -- --ignored --exact play --nocapture
@@ -110,6 +123,9 @@ soak: install-soak web all-guests
 
 install-build:
 	@tests/install build
+
+install-cross:
+	@tests/install cross
 
 install-web:
 	@tests/install web

@@ -69,6 +69,7 @@ def scripts() -> list[Test]:
         "interface": ["tests/released/interface"],
         "sanitizers": ["tests/sanitize"],
         "arm64 host": ["tests/arm64-host"],
+        "Debian 13": ["tests/debian-13"],
         "fuzzers": ["tests/fuzz/run", os.environ.get("FUZZ", "30")],
     }
     return [Test(f"script {name}", command, is_ignored=True, is_script=True) for name, command in commands.items()]

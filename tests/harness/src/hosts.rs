@@ -72,12 +72,17 @@ impl Lab {
 
     /// The same with further Debian `packages`, which are separated by commas.
     pub fn boot_with(layout: Layout, packages: &str) -> Option<Lab> {
+        Lab::boot_release(layout, packages, "bookworm")
+    }
+
+    /// The same with the `release` of Debian that has this code name.
+    pub fn boot_release(layout: Layout, packages: &str, release: &str) -> Option<Lab> {
         if !nix::unistd::Uid::effective().is_root() {
             skip("containers need root");
             return None;
         }
         // While there is a way to Debian's packages.
-        let image = output(Command::new(crate::source("tests/lab/image")).arg(packages)).unwrap();
+        let image = output(Command::new(crate::source("tests/lab/image")).args([packages, release])).unwrap();
         isolate().unwrap();
         let folder = tempfile::Builder::new()
             .prefix("quorate-lab-")

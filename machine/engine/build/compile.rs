@@ -98,6 +98,8 @@ fn run_cmake(source: &Path, archs: &str) -> PathBuf {
     config.profile(CMAKE_PROFILE).define("UNICORN_ARCH", archs).cflag(DIALECT);
     // The configure step rewrites headers: with it on each run, everything would be compiled again.
     config.always_configure(false);
+    // That step asks pkg-config nothing, but stops if the host lacks the program, and CMake then goes on with an empty header.
+    config.env("PKG_CONFIG", "true");
     for (name, value) in DEFINES {
         config.define(name, value);
     }

@@ -69,6 +69,7 @@ def scripts() -> list[Test]:
         "interface": ["tests/released/interface"],
         "sanitizers": ["tests/sanitize"],
         "arm64 host": ["tests/arm64-host"],
+        "arm64 kernel": ["tests/arm64-kernel"],
         "Debian 13": ["tests/debian-13"],
         "fuzzers": ["tests/fuzz/run", os.environ.get("FUZZ", "30")],
     }

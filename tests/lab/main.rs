@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used)] // also in the helpers of tests: a broken assumption is a failed test
 
 mod age;
+mod arm64;
 mod backups;
 mod built_in;
 mod changes;

@@ -3,7 +3,7 @@
 mod lost;
 mod matrix;
 mod share;
-mod site;
+pub mod site;
 
 use std::fs;
 

@@ -4,10 +4,12 @@
 #![allow(clippy::unwrap_used)] // also in the helpers of tests: a broken assumption is a failed test
 
 mod age;
+mod arm64;
 mod backups;
 mod built_in;
 mod changes;
 mod damage;
+mod debian_13;
 mod events;
 mod every_fault;
 mod firewalls;
@@ -18,6 +20,7 @@ mod manual;
 mod neighbours;
 mod nemesis;
 mod one_switch;
+mod package;
 mod procedures;
 mod ssh;
 mod year;

@@ -11,8 +11,7 @@ use std::path::Path;
 pub fn require_libclang() {
     if let Err(error) = clang_sys::load() {
         fail(format_args!(
-            "libclang is needed to read the CPU engine's header (Debian: libclang1-14 and libclang-common-14-dev, or \
-             libclang-dev): {error}"
+            "libclang is needed to read the CPU engine's header (Debian: libclang-dev): {error}"
         ));
     }
 }
@@ -42,7 +41,7 @@ pub fn generate(header: &Path, to: &Path) {
         .no_partialeq("uc_tracked")
         .use_core()
         .generate()
-        .unwrap_or_else(|error| fail(format_args!("bindings (Debian: libclang-common-14-dev): {error}")));
+        .unwrap_or_else(|error| fail(format_args!("bindings (Debian: libclang-dev): {error}")));
     bindings
         .write_to_file(to)
         .unwrap_or_else(|error| fail(format_args!("{}: {error}", to.display())));

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use harness::lab::gray::{small, start_wrapped};
-use harness::lab::{GuestKind, Lab, Setup, TIMEOUT};
+use harness::lab::{GuestKind, Lab, Setup, StoreKind, TIMEOUT};
 use harness::terminal::Terminal;
 use serde_json::Value;
 use tempfile::TempDir;
@@ -13,7 +13,8 @@ const V2_WITH_AES: &str = "qemu64,+aes,+popcnt,+pni,+sse4.1,+sse4.2,+ssse3";
 /// x86-64-v2 without AES.
 const V2: &str = "Nehalem";
 
-fn start(model: &str, guest: GuestKind) -> Option<(Lab, TempDir)> {
+/// Host node0 has the `model` whenever it starts while the shell's `condition` holds.
+fn start(model: &str, guest: GuestKind, condition: &str) -> Option<(Lab, TempDir)> {
     let (program, model) = (harness::program(), format!("{model},check=off"));
     let mut check = Command::new("qemu-x86_64-static");
     let printed = check
@@ -32,10 +33,16 @@ fn start(model: &str, guest: GuestKind) -> Option<(Lab, TempDir)> {
     );
     guest.settings(); // builds it while this thread still reaches the packages
     let emulate = format!(
-        "[ \"${{node##*/}}\" != node0 ] || exec qemu-x86_64-static -cpu {model} {} \"$@\"",
+        "[ \"${{node##*/}}\" != node0 ] || ! {condition} || exec qemu-x86_64-static -cpu {model} {} \"$@\"",
         program.display()
     );
-    start_wrapped(Setup { guest, ..small() }, &emulate)
+    // Behind a router, because qemu-user lacks the packet sockets that a floating address needs.
+    let setup = Setup {
+        guest,
+        cluster_extra: small().cluster_extra,
+        ..Setup::on(StoreKind::BuiltIn)
+    };
+    start_wrapped(setup, &emulate)
 }
 
 /// The emulated host begins the store, and the quorum then needs it.
@@ -45,12 +52,12 @@ fn each_small_processor_carries_a_failover() {
     // Snowridge has the cores of a Celeron N5105, and Haswell has AVX2 without ADX.
     for model in [V2, V2_WITH_AES, "Snowridge", "Haswell"] {
         let fail_over = move || {
-            let Some((mut lab, _files)) = start(model, GuestKind::Freertos) else {
+            let Some((mut lab, _files)) = start(model, GuestKind::Freertos, "true") else {
                 return;
             };
             let conversation = lab.converse();
             lab.goes_on(&conversation);
-            lab.power_off(1);
+            lab.cluster.kill(1);
             lab.goes_on(&conversation);
             lab.wait_for_checkpoint();
             let transcript = conversation.finish();
@@ -64,16 +71,22 @@ fn each_small_processor_carries_a_failover() {
 #[test]
 #[ignore = "make soak"]
 fn a_host_without_aes_and_avx_computes_the_same_pc() {
-    let Some((mut lab, _files)) = start(V2, GuestKind::PcShell) else {
+    let Some((mut lab, _files)) = start(V2, GuestKind::PcShell, "[ -e $node/booted ]") else {
         return;
     };
     let mut shell = Terminal::open(&lab, lab.cluster.console_node(None).unwrap());
     shell.wait_for("quorate# ", 5 * TIMEOUT);
     lab.wait_for_checkpoint();
-    lab.power_off(2);
-    lab.cluster.wait_ready(5 * TIMEOUT).unwrap();
+    // Under two emulators the boot would take minutes.
+    lab.cluster.kill(0);
+    std::fs::write(lab.cluster.node_directory(0).join("booted"), "").unwrap();
+    lab.cluster.start_node(0).unwrap();
+    lab.cluster.wait_members().unwrap();
+    lab.cluster.wait_ready(TIMEOUT).unwrap();
+    assert!(lab.log(0).contains("the host CPUs differ"));
+    lab.cluster.kill(2);
     let mut shell = Terminal::open(&lab, 0);
-    shell.type_in("echo $((6 * 7))nd\r");
+    shell.type_in("sha256sum /bin/busybox; awk 'BEGIN { print sqrt(1764) \"nd\" }'\r");
     shell.wait("42nd");
     lab.assert_digests_equal();
 }

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use harness::lab::gray::{small, start_wrapped};
-use harness::lab::{GuestKind, Lab, Setup, StoreKind, TIMEOUT};
+use harness::lab::{GuestKind, Lab, Setup, TIMEOUT};
 use harness::terminal::Terminal;
 use serde_json::Value;
 use tempfile::TempDir;
@@ -32,17 +32,14 @@ fn start(model: &str, guest: GuestKind, condition: &str) -> Option<(Lab, TempDir
         "{findings}"
     );
     guest.settings(); // builds it while this thread still reaches the packages
+    let (calls, program) = (harness::source("tests/lab/qemu_user.c"), program.display());
     let emulate = format!(
-        "[ \"${{node##*/}}\" != node0 ] || ! {condition} || exec qemu-x86_64-static -cpu {model} {} \"$@\"",
-        program.display()
+        r#"if [ "${{node##*/}}" = node0 ] && {condition}; then
+            [ -e $node/calls.so ] || cc -shared -fPIC -o $node/calls.so {calls:?}
+            exec qemu-x86_64-static -cpu {model} -E LD_PRELOAD=$node/calls.so {program} "$@"
+        fi"#
     );
-    // Behind a router, because qemu-user lacks the packet sockets that a floating address needs.
-    let setup = Setup {
-        guest,
-        cluster_extra: small().cluster_extra,
-        ..Setup::on(StoreKind::BuiltIn)
-    };
-    start_wrapped(setup, &emulate)
+    start_wrapped(Setup { guest, ..small() }, &emulate)
 }
 
 /// The emulated host begins the store, and the quorum then needs it.
@@ -57,7 +54,7 @@ fn each_small_processor_carries_a_failover() {
             };
             let conversation = lab.converse();
             lab.goes_on(&conversation);
-            lab.cluster.kill(1);
+            lab.power_off(1);
             lab.goes_on(&conversation);
             lab.wait_for_checkpoint();
             let transcript = conversation.finish();
@@ -78,15 +75,15 @@ fn a_host_without_aes_and_avx_computes_the_same_pc() {
     shell.wait_for("quorate# ", 5 * TIMEOUT);
     lab.wait_for_checkpoint();
     // Under two emulators the boot would take minutes.
-    lab.cluster.kill(0);
+    lab.power_off(0);
     std::fs::write(lab.cluster.node_directory(0).join("booted"), "").unwrap();
-    lab.cluster.start_node(0).unwrap();
+    lab.power_on(0);
     lab.cluster.wait_members().unwrap();
     lab.cluster.wait_ready(TIMEOUT).unwrap();
     assert!(lab.log(0).contains("the host CPUs differ"));
-    lab.cluster.kill(2);
+    lab.power_off(2);
     let mut shell = Terminal::open(&lab, 0);
-    shell.type_in("sha256sum /bin/busybox; awk 'BEGIN { print sqrt(1764) \"nd\" }'\r");
+    shell.type_in("sha256sum /bin/busybox; awk 'BEGIN { print 10.5 * 4 \"nd\" }'\r");
     shell.wait("42nd");
     lab.assert_digests_equal();
 }

@@ -1,12 +1,9 @@
 // Preloaded, it hides the instructions for cryptography, which a Raspberry Pi 4 lacks and every processor of QEMU has.
 // The library is empty for the host's other programs, which must load it too.
 #ifdef __aarch64__
-#include <errno.h>
-#include <linux/sockios.h>
 #include <sys/auxv.h>
-#include <sys/socket.h>
-#include <sys/syscall.h>
-#include <unistd.h>
+
+#include "qemu_user.c"
 
 unsigned long __getauxval(unsigned long type);
 
@@ -20,21 +17,5 @@ unsigned long getauxval(unsigned long type)
     default:
         return __getauxval(type);
     }
-}
-
-// qemu-user knows no option of packet sockets. The responder asks for all multicast groups, which the lab's links pass anyway.
-int setsockopt(int socket, int level, int name, const void *value, socklen_t length)
-{
-    return level == SOL_PACKET ? 0 : syscall(SYS_setsockopt, socket, level, name, value, length);
-}
-
-// Nor does qemu-user pass ethtool's requests on. This is the answer of a driver that has none.
-int ioctl(int file, unsigned long request, void *argument)
-{
-    if (request != SIOCETHTOOL) {
-        return syscall(SYS_ioctl, file, request, argument);
-    }
-    errno = EOPNOTSUPP;
-    return -1;
 }
 #endif

@@ -1,10 +1,12 @@
 //! Hosts with the processors of virtual machines and mini PCs, which QEMU emulates, beside hosts with this one's.
 
 use std::process::Command;
+use std::time::Duration;
 
 use harness::lab::gray::{small, start_wrapped};
 use harness::lab::{GuestKind, Lab, Setup, TIMEOUT};
 use harness::terminal::Terminal;
+use quorate::demo::client::{Conversation, Pace};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -52,7 +54,8 @@ fn each_small_processor_carries_a_failover() {
             let Some((mut lab, _files)) = start(model, GuestKind::Freertos, "true") else {
                 return;
             };
-            let conversation = lab.converse();
+            // QEMU emulates AVX2 slowly, and a node checks signatures with it for each entry.
+            let conversation = Conversation::start(lab.guest(7), 256, Pace::Every(Duration::from_millis(100))).unwrap();
             lab.goes_on(&conversation);
             lab.power_off(1);
             lab.goes_on(&conversation);

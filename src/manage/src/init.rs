@@ -483,7 +483,8 @@ impl From<InstallError> for Failure {
             InstallError::Exists(folder) => {
                 let name = folder.file_name().unwrap_or_default().display();
                 let fix = format!(
-                    "choose another name; or delete that machine, with `quorate destroy {name}` on each of its hosts"
+                    "if you meant that machine, `quorate status --machine {name}` shows it; for a new one, choose another name, or first run \
+                     `quorate destroy {name}` on each of its hosts"
                 );
                 Failure::new(Exit::Config, what, fix)
             }

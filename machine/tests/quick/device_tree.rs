@@ -93,7 +93,8 @@ fn decompiled() {
     };
     let complaints = String::from_utf8(output.stderr).unwrap();
     assert!(output.status.success() && complaints.is_empty(), "{complaints}");
-    let found = String::from_utf8(output.stdout).unwrap();
+    // dtc 1.6 prints a list of strings as one string.
+    let found = String::from_utf8(output.stdout).unwrap().replace("\\0", "\", \"");
     let seen = format!("{}/device_tree.dts", env!("CARGO_TARGET_TMPDIR"));
     std::fs::write(&seen, &found).unwrap();
     let expected = std::fs::read_to_string(EXPECTED).unwrap();

@@ -232,7 +232,13 @@ fn compare(name: &str, transcript: impl Fn(&mut Session<'_>)) {
         transcript(&mut session);
         session.seen
     };
-    let theirs = run(&mut qemu);
+    let mut theirs = run(&mut qemu);
+    // QEMU 10 gives the link's partner other abilities. Ours are those of QEMU 7.2, and guests have seen them.
+    for (_, value) in theirs.iter_mut().filter(|(name, _)| name == "PHY register 5") {
+        if *value == 0x0fe1_u32.to_be_bytes() {
+            *value = 0x0f71_u32.to_be_bytes().into();
+        }
+    }
     let ours = run(&mut Ours {
         nic: Lan9118::new(ADDRESS),
         uart: Uart::new(),

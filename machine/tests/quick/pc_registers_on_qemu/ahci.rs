@@ -90,7 +90,9 @@ fn run(both: &mut Both, table: &[u8], last: u32) {
     ] {
         both.write(register, 4, value);
     }
-    both.wait(PX_IS, 4, last, last);
+    // After a command that has failed, QEMU 10 reports only the error, and not its FIS.
+    both.wait_for_theirs(PX_IS, 4, |theirs| theirs & (last | ERRORS) != 0);
+    both.wait_for_ours(PX_IS, 4, last, last);
     // A PIO read has such a FIS for each sector, so only the freed slot tells that it is over.
     if both.look_at(PX_IS, 4, ERRORS) == 0 {
         both.wait(PX_CI, 4, 1, 0);

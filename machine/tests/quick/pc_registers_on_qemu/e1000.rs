@@ -160,8 +160,10 @@ fn frames_are_filtered_padded_and_spread_over_buffers() {
         (MAC, plain, 600),
     ] {
         let frame = [&to[..], &[4; 6], &kind, &vec![9; length]].concat();
+        // QEMU 10 expects its cable to pad short frames.
+        let padded = [frame.clone(), vec![0; 60_usize.saturating_sub(frame.len())]].concat();
         cable
-            .write_all(&[&(frame.len() as u32).to_be_bytes()[..], &frame].concat())
+            .write_all(&[&(padded.len() as u32).to_be_bytes()[..], &padded].concat())
             .unwrap();
         both.ours
             .with(|device, cx| device.accept(DeviceInput::Frame(&frame), cx));

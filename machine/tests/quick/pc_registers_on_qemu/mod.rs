@@ -153,17 +153,26 @@ impl Both {
 
     /// Lets time pass until these `bits` of a register have this `value` on both sides.
     #[track_caller]
-    #[allow(clippy::disallowed_methods)] // QEMU's time is the host's
     fn wait(&mut self, offset: u32, size: u8, bits: u32, value: u32) {
+        self.wait_for_theirs(offset, size, |theirs| theirs & bits == value);
+        self.wait_for_ours(offset, size, bits, value);
+    }
+
+    #[track_caller]
+    #[allow(clippy::disallowed_methods)] // QEMU's time is the host's
+    fn wait_for_theirs(&mut self, offset: u32, size: u8, is_right: impl Fn(u32) -> bool) {
         const LOOKS_MAX: u32 = 4000;
         for look in 0.. {
-            let theirs = self.theirs(offset, size) & bits;
-            if theirs == value {
+            let theirs = self.theirs(offset, size);
+            if is_right(theirs) {
                 break;
             }
             assert!(look < LOOKS_MAX, "QEMU still has {theirs:#x}");
             std::thread::sleep(std::time::Duration::from_millis(5));
         }
+    }
+
+    fn wait_for_ours(&mut self, offset: u32, size: u8, bits: u32, value: u32) {
         while self.ours.with(|device, cx| device.read(offset, size, cx)) & bits != value {
             self.ours.now = self
                 .ours

@@ -107,10 +107,23 @@ fn all_read_and_write_modes_give_the_same_bytes() {
     let Some(mut both) = start() else { return };
     let (mut roll, mut memory, mut emitted) = (dice(), VideoMemory(vec![0; 1 << 20]), Emitted::default());
     let mut cx = Context::new(AgreedTime(0), 0, &mut emitted, &mut memory);
+    // QEMU 10 places the bytes of the odd/even and chain-4 modes elsewhere than QEMU 7.2, which we follow. There only the planar modes run.
+    let version = Command::new("qemu-system-x86_64")
+        .arg("--version")
+        .output()
+        .unwrap()
+        .stdout;
+    let is_planar = !version.starts_with(b"QEMU emulator version 7.");
     for step in 0..3000 {
-        both.write(port(0x3ce), 2, roll(256) << 8 | roll(9));
+        let (value, index) = (roll(256), roll(9));
+        let odd_even = match index {
+            5 if is_planar => 0x10,
+            6 if is_planar => 0x02,
+            _ => 0,
+        };
+        both.write(port(0x3ce), 2, (value & !odd_even) << 8 | index);
         both.write(port(0x3c4), 2, roll(16) << 8 | 2);
-        both.write(port(0x3c4), 2, roll(9) << 8 | 4);
+        both.write(port(0x3c4), 2, if is_planar { 6 } else { roll(9) } << 8 | 4);
         let (part, value) = (WINDOW + 0x8000 * roll(4), roll(0x1_0000));
         let [to, from] = [roll(4), roll(4)].map(|word| part + 2 * word);
         both.ours.device.write(to, 2, value, &mut cx);

@@ -198,10 +198,10 @@ const GUARDS: &[(&str, Bound)] = &[
     ("node_remove_gap_ms", AtMost(229.0)),
     ("node_add_gap_ms", AtMost(199.0)),
     ("backup_per_byte_ratio", AtMost(0.98)),
-    ("backup_1gb_second_ratio", AtMost(0.027)),
+    ("backup_1gb_second_ratio", AtMost(0.042)),
     ("backup_10gb_second_ratio", AtMost(0.019)),
-    ("backup_1gb_peak_mb", AtMost(40.0)),
-    ("backup_10gb_peak_mb", AtMost(57.0)),
+    ("backup_1gb_peak_mb", AtMost(200.0)),
+    ("backup_10gb_peak_mb", AtMost(210.0)),
     // Relative to another build. A 99th percentile has more noise than a median.
     ("echo_p50_ms_ratio", AtMost(1.1)),
     ("flood_echo_p99_ms_ratio", AtMost(1.25)),

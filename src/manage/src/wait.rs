@@ -46,7 +46,7 @@ pub(crate) fn until_joined(file: &Path, hosts: &[String], timeout: Duration) -> 
         let Some(tolerance) = &survey.tolerance else {
             return Ok(format!("{}: this host's node does not answer", site.machine));
         };
-        let have_joined = hosts.iter().chain([&site.host]).all(|host| survey.works(host));
+        let have_joined = hosts.iter().chain([&site.host]).all(|host| survey.works(&site, host));
         let is_done = have_joined && (tolerance.spare_hosts > 0 || !site.can_be_protected());
         joined_at = have_joined.then(|| joined_at.unwrap_or_else(Instant::now));
         if !is_done && joined_at.is_some_and(|at| at.elapsed() > OTHERS_WITHIN) {
@@ -77,7 +77,7 @@ pub(crate) fn working(site: &Site) -> Result<Vec<Host>, Failure> {
     Ok(site
         .peers()
         .into_iter()
-        .filter(|(name, _)| survey.works(name))
+        .filter(|(name, _)| survey.works(site, name))
         .collect())
 }
 

@@ -86,13 +86,12 @@ impl Survey {
         Some(health.ailments.iter().map(wrong).sum())
     }
 
-    /// Whether `host` is known, and all its parts work.
-    pub fn works(&self, host: &str) -> bool {
+    /// Whether `host` is known, and all the parts work that it has according to `site`. A former witness votes before it has a node.
+    pub fn works(&self, site: &Site, host: &str) -> bool {
+        let has_node = site.node.as_ref().is_some_and(|it| it.cluster.node_id(host).is_some());
         let is_whole = |it: &Standing| {
-            [&it.vote, &it.archive, &it.node]
-                .into_iter()
-                .flatten()
-                .all(Result::is_ok)
+            let mut parts = [&it.vote, &it.archive, &it.node].into_iter().flatten();
+            parts.all(Result::is_ok) && (it.node.is_some() || !has_node)
         };
         self.standings.iter().any(|it| it.name == host && is_whole(it))
     }

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use quorate_guest::settings::Config;
-use quorate_guest::state::DeviceConfig;
 use quorate_node::admin::Client;
 use quorate_protocol::log::{Act, Button};
 
@@ -174,13 +173,4 @@ pub(super) fn capture(
             written => written.map_err(failed)?,
         }
     }
-}
-
-/// The disks and NICs of the guest, as the node at `socket` says.
-pub(super) fn device_config(socket: &Path) -> Result<Option<DeviceConfig>, Failure> {
-    let encoded = match Client::connect(socket)?.device_config() {
-        Err(error) if error.is_unknown_request() => None, // a program from before device configurations
-        answer => answer?,
-    };
-    Ok(encoded.as_ref().map(DeviceConfig::decode).transpose()?)
 }

@@ -24,7 +24,7 @@ use serde::Serialize;
 
 use super::{Exit, Failure};
 use crate::output::{print, print_json, progress};
-use crate::recorder::post;
+use quorate_manage::events::post;
 
 /// File systems and file managers leave these in an empty directory.
 const OF_SYSTEMS: [&str; 4] = ["lost+found", "Thumbs.db", "desktop.ini", "System Volume Information"];

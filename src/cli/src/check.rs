@@ -1,48 +1,21 @@
-//! `quorate check`: everything a node needs of its host, its database and the other nodes, in a table; each line that fails says what
-//! to do.
+//! `quorate check`: shows the findings in a table, as JSON, or as a monitoring plugin's line.
 
-mod edits;
-mod events;
-mod members;
-mod network;
-mod paths;
 mod plugin;
-pub(super) mod recovery;
-mod segment;
-mod service;
 
-use std::net::{SocketAddr, TcpStream};
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use clap::Args;
-use quorate_guest::copy::Directory;
-use quorate_guest::files::disks;
-use quorate_guest::settings::{Config, Disk, Witness};
-use quorate_host::space::Space;
-use quorate_manage::examine::{self, Job, NODE_DISK_MIB_MIN};
-use quorate_manage::fate::{REMOVED, fate};
-use quorate_manage::install::{STATE, check_restored, clear_host};
-use quorate_manage::verdict::{Past, judge_on_host};
-use quorate_manage::waiting::runtime;
-use quorate_node::admin::{self, Status};
-use quorate_node::web::certificate::SelfSigned;
-use quorate_protocol::log::{Entry, Index, LogError};
-use quorate_protocol::replica::Readiness;
+use quorate_manage::check::findings;
+use quorate_manage::examine::{self, Job};
+use quorate_manage::install::STATE;
+use quorate_manage::survey;
 use quorate_recorder::site::Site;
-use quorate_recorder::survey::Survey;
-use quorate_store::{self as store, Finding, Missing, Verdict};
+use quorate_store::{Finding, Verdict};
 
 use super::{Exit, Failure};
 use crate::output::{findings_table, print, print_json, wrong};
 use crate::values::seconds;
-
-/// A peer in the same country answers within this time.
-const DIAL_MAX: Duration = Duration::from_secs(2);
-/// So much of the guest's disks may be in a node's copy twice, until the next checkpoint.
-const CHANGING_MIB: u64 = 1024;
 
 /// How to look.
 #[derive(Debug, Args)]
@@ -59,7 +32,7 @@ pub(super) struct CheckArgs {
 }
 
 pub(super) fn check(arguments: &CheckArgs, site: &Site) -> Result<(), Failure> {
-    let findings = match findings(arguments, site) {
+    let findings = match survey::now(site).and_then(|seen| findings(site, &seen, arguments.time_limit)) {
         Err(failure) if arguments.json => return print_json(&[of_failure(&failure, Verdict::Wrong)]).and(Err(failure)),
         findings => findings?,
     };
@@ -91,18 +64,13 @@ fn show(arguments: &CheckArgs, findings: &[Finding]) -> Result<(), Failure> {
 /// Returns the exit code.
 pub(super) fn as_plugin(arguments: &CheckArgs, site: Result<Site, Failure>) -> u8 {
     let judged = site.and_then(|site| {
-        let tolerance = runtime()?.block_on(async {
-            let site = site.clone().updated().await?;
-            Ok::<_, LogError>(Survey::take(&site, &site.hosts()?).await.tolerance)
-        })?;
+        let seen = survey::now(&site)?;
         // Without a quorum the other checks wait for longer than a plugin may.
-        let is_paused = tolerance.as_ref().is_some_and(|it| it.spare_hosts < 0);
-        let findings = if is_paused {
-            Vec::new()
-        } else {
-            findings(arguments, &site)?
+        let findings = match seen.tolerance().is_some_and(|it| it.spare_hosts < 0) {
+            true => Vec::new(),
+            false => findings(&site, &seen, arguments.time_limit)?,
         };
-        Ok(plugin::judge(&site.machine, findings, tolerance.as_ref()))
+        Ok(plugin::judge(&site.machine, findings, seen.tolerance()))
     });
     let (code, line) =
         judged.unwrap_or_else(|failure| plugin::judge("", vec![of_failure(&failure, Verdict::Unknown)], None));
@@ -111,321 +79,4 @@ pub(super) fn as_plugin(arguments: &CheckArgs, site: Result<Site, Failure>) -> u
 
 fn of_failure(failure: &Failure, verdict: Verdict) -> Finding {
     Finding::new("node", failure.what(), verdict, failure.fix())
-}
-
-fn findings(arguments: &CheckArgs, site: &Site) -> Result<Vec<Finding>, Failure> {
-    let own = match &site.node {
-        Some(config) => of_node(arguments, &site.file, config)?,
-        None => crate::member::findings(&Witness::load(&site.file.with_file_name(Witness::FILE))?)?,
-    };
-    Ok([
-        own,
-        events::findings(site, arguments.time_limit),
-        Vec::from_iter(quorate_manage::rekey::unfinished(site)),
-    ]
-    .concat())
-}
-
-fn of_node(arguments: &CheckArgs, file: &Path, config: &Config) -> Result<Vec<Finding>, Failure> {
-    let whole = admin::Client::connect(&config.admin.socket).and_then(admin::Client::whole_status);
-    let (status, paths) = (whole.as_deref(), whole.as_ref().map_or(&[][..], |it| &it.paths));
-    may_run(
-        file,
-        config,
-        status.is_ok_and(|status| status.readiness.votes()),
-        arguments.time_limit,
-    )?;
-    let starting = matches!(status, Err(admin::AdminError::NotRunning(_))).then(|| service::starting(config));
-    let mut findings = vec![starting.flatten().unwrap_or_else(|| node(config, status))];
-    if status.is_err() {
-        findings.extend(service::failure(config));
-    }
-    findings.extend(service::ownership(config));
-    findings.extend(service::isolation(file, config));
-    findings.extend(status.ok().and_then(recovery::checkpoint));
-    findings.extend(recovery::no_checkpoints(config));
-    findings.extend(members::health(config, whole.as_ref().ok()));
-    findings.extend(status.ok().and_then(recovery::copy));
-    let standing = recovery::standing(config, arguments.time_limit);
-    let needs_recovery = standing.as_ref().is_some_and(|it| it.verdict == Verdict::Wrong);
-    findings.extend(standing);
-    findings.extend(quorate_manage::in_force::unfinished_move(file));
-    let pending = quorate_manage::in_force::settings(file)?.pending;
-    findings.extend(edits::unapplied(&pending.edits).chain(edits::unapproved(file, &pending.next)));
-    findings.extend(edits::unshared(config));
-    findings.extend(network::interfaces(&pending.next));
-    if !paths::is_cut_off(config, paths) {
-        findings.extend(network::ways_to_guest(
-            &edits::with_agreed_networks(config),
-            status.ok(),
-        ));
-    }
-    let is_ready = status.is_ok_and(|status| admin::NodeState::from(status.readiness) == admin::NodeState::Ready);
-    findings.extend(paths::probes(config, paths, is_ready));
-    findings.extend(status.iter().flat_map(|_| paths::firewall(config)));
-    findings.extend(room(config, status.is_ok()));
-    findings.push(examine::processor(Job::of_node(&config.cluster, &config.node)));
-    findings.extend(database(config, arguments.time_limit, needs_recovery));
-    findings.extend(members::set_aside(config));
-    findings.extend(members::second_copy(config));
-    findings.extend(certificate(config));
-    findings.extend(peers(config, status.ok()));
-    whole
-        .iter()
-        .for_each(|status| members::judge_hosts(&mut findings, config, status));
-    Ok(findings)
-}
-
-/// Fails if the node must not run yet, or not any more. The other checks would then mislead.
-fn may_run(file: &Path, config: &Config, serves: bool, time_limit: Duration) -> Result<(), Failure> {
-    check_restored(file, config, Exit::Config)?;
-    let removed = config.cluster.node(config.me).removed.then_some(REMOVED);
-    let Some(found) = removed.or_else(|| (!serves).then(|| fate(config, time_limit))?) else {
-        return Ok(());
-    };
-    let what = format!("node {} {found}", config.node);
-    Err(Failure::new(Exit::Config, what, clear_host(&config.cluster.machine)))
-}
-
-fn node(config: &Config, status: Result<&Status, &admin::AdminError>) -> Finding {
-    let machine = &config.cluster.machine;
-    match status {
-        Ok(status) if status.readiness == Readiness::DatabaseBehind => {
-            let found = admin::NodeState::DatabaseBehind.to_string();
-            Finding::new("node", found, Verdict::Wrong, &recovery::advice(config))
-        }
-        Ok(status) => {
-            let state = admin::NodeState::from(status.readiness);
-            let verdict = if state == admin::NodeState::Ready {
-                Verdict::Good
-            } else {
-                Verdict::Look
-            };
-            Finding::new(
-                "node",
-                state.to_string(),
-                verdict,
-                "the other lines and `quorate status` say why, unless the node has just started",
-            )
-        }
-        Err(error) => Finding::new(
-            "node",
-            error.to_string(),
-            Verdict::Look,
-            &format!("run `systemctl start quorate@{machine}`, and read `journalctl -u quorate@{machine}`"),
-        ),
-    }
-}
-
-/// What a browser must show for the certificate that this node has made.
-fn certificate(config: &Config) -> Option<Finding> {
-    let fingerprint = SelfSigned::of(config, config.cluster.web.as_ref()?)?.fingerprint()?;
-    Some(Finding::good("console's certificate", format!("SHA-256 {fingerprint}")))
-}
-
-/// What a program prints, if it is there and succeeds.
-fn output(program: &str, arguments: &[&str]) -> Option<String> {
-    let output = Command::new(program).args(arguments).output().ok()?;
-    let printed = String::from_utf8_lossy(&output.stdout).into_owned();
-    output.status.success().then_some(printed)
-}
-
-/// Memory and disk. `runs`: the guest has its memory already.
-fn room(config: &Config, runs: bool) -> Vec<Finding> {
-    let mut findings = Vec::new();
-    let (guest, has_member) = (&config.cluster.guest, false); // a member runs without the node
-    findings.extend((!runs).then(|| examine::memory(Job::Node { guest, has_member })));
-    findings.extend(examine::file_system(&config.state_dir));
-    let about = config.state_dir.display().to_string();
-    findings.push(match Space::at(&config.state_dir) {
-        Some(space) => disk(config, &about, space),
-        None => Finding::new(
-            &about,
-            "does not exist",
-            Verdict::Look,
-            "the service creates it when it starts",
-        ),
-    });
-    findings
-}
-
-/// What the copy takes now counts as free: it is the guest's data, or history that gives way to that.
-fn disk(config: &Config, about: &str, space: Space) -> Finding {
-    let copy = std::fs::read_dir(Directory::of(&config.state_dir, &config.cluster.machine).path());
-    let sectors: u64 = copy
-        .into_iter()
-        .flatten()
-        .filter_map(|file| Some(file.ok()?.metadata().ok()?.blocks()))
-        .sum();
-    let (guest, free) = (&config.cluster.guest, space.free_bytes >> 20);
-    let (written, memory, found) = (
-        written_mib(&guest.disks),
-        guest.ram_mb.unwrap_or_default(),
-        format!("{free} MiB free"),
-    );
-    let needed = NODE_DISK_MIB_MIN + written + written.min(CHANGING_MIB) + 2 * memory;
-    if free < NODE_DISK_MIB_MIN {
-        Finding::new(about, found, Verdict::Wrong, "free some disk space")
-    } else if free + (sectors >> 11) < needed {
-        let found =
-            format!("{found}, but the guest may write {written} MiB to its disks, and has {memory} MiB of memory");
-        let remedy = format!("provide {needed} MiB for the node's local copy; the node exits when the disk is full");
-        Finding::new(about, found, Verdict::Look, &remedy)
-    } else if free < (space.reserve_bytes >> 20) + memory.min(CHANGING_MIB) {
-        let found = format!(
-            "{found}; below {} MiB, this host gives earlier checkpoints up",
-            space.reserve_bytes >> 20
-        );
-        Finding::new(
-            about,
-            found,
-            Verdict::Look,
-            "free some disk space, or lower keep_mb in [checkpoint]",
-        )
-    } else {
-        Finding::good(about, found)
-    }
-}
-
-/// The most that a guest may write to these disks.
-fn written_mib(disks: &[Disk]) -> u64 {
-    let writable = disks.iter().filter(|disk| !disk.read_only);
-    let most = |disk: &Disk| {
-        let length = disks::contents_of(disk).map_or(0, |contents| contents.bytes().div_ceil(1 << 20));
-        let length = disk.size_mb.unwrap_or(length);
-        disk.written_max_mb.map_or(length, |max| max.min(length))
-    };
-    writable.map(most).sum()
-}
-
-/// The database, the clock beside it, and whether this host has the same guest as the others.
-fn database(config: &Config, time_limit: Duration, needs_recovery: bool) -> Vec<Finding> {
-    let cluster = &config.cluster;
-    let runtime = match runtime() {
-        Ok(runtime) => runtime,
-        Err(failure) => return vec![Finding::new("database", failure.to_string(), Verdict::Unknown, "")],
-    };
-    let surveyed = runtime.block_on(store::survey(&cluster.store.url(), &cluster.machine, time_limit));
-    let mut findings = match surveyed {
-        Ok(findings) => findings,
-        Err(error) => {
-            return vec![Finding::new(
-                "database",
-                error.to_string(),
-                Verdict::Wrong,
-                &remedy(error, needs_recovery),
-            )];
-        }
-    };
-    let genesis = runtime.block_on(async {
-        let log = store::open(&cluster.store.url(), &cluster.machine, time_limit, Missing::Refuse).await?;
-        let rows = log.read_range(Index(0), 1).await?;
-        let genesis = rows.first().map(Entry::decode).transpose();
-        genesis.map_err(|error| error.at(Index(0)))
-    });
-    if needs_recovery && matches!(genesis, Err(LogError::Schema(_))) {
-        // The line of the guest says that the tables are missing, and the recovery creates them.
-        findings.retain(|finding| finding.about != "tables");
-    }
-    findings.push(guest(config, genesis, needs_recovery));
-    findings
-}
-
-fn remedy(error: LogError, needs_recovery: bool) -> String {
-    match error {
-        LogError::Schema(_) if needs_recovery => "run `quorate db recover` first".to_owned(),
-        error => Failure::from(error).fix().to_owned(),
-    }
-}
-
-/// `genesis`: the first entry, if there is one.
-fn guest(config: &Config, genesis: Result<Option<Entry>, LogError>, needs_recovery: bool) -> Finding {
-    let files = match judge_on_host(
-        config,
-        if let Ok(Some(_)) = genesis {
-            Past::Unknown
-        } else {
-            Past::of(config)
-        },
-    ) {
-        Ok(files) => files,
-        Err(error) => return Finding::new("guest", error.what().to_owned(), Verdict::Wrong, error.fix()),
-    };
-    let genesis = match genesis {
-        Ok(genesis) => genesis,
-        Err(LogError::Machine(_)) => None,
-        Err(error) => {
-            let found = format!("its files are readable, but the log that they must match is not: {error}");
-            let verdict = match error {
-                LogError::Damaged { .. } | LogError::Schema(_) => Verdict::Wrong,
-                _ => Verdict::Unknown,
-            };
-            return Finding::new("guest", found, verdict, &remedy(error, needs_recovery));
-        }
-    };
-    let Some(genesis) = genesis else {
-        return Finding::good("guest", "its files are readable; no node has started it yet");
-    };
-    if let Err(error) = files.check(&config.cluster, &genesis) {
-        return Finding::new("guest", error.to_string(), Verdict::Wrong, error.fix());
-    }
-    let present = super::admin::device_config(&config.admin.socket).ok().flatten();
-    let lacks_ports = present.as_ref().is_some_and(|it| !it.has_ports());
-    match present.map(|present| present.changes_to(&files.device_config(&config.cluster, Some(&present)))) {
-        Some(Err(error)) => Finding::new("guest", error.to_string(), Verdict::Wrong, error.fix()),
-        Some(Ok(changes)) if !changes.is_empty() => {
-            let found = format!("the settings differ from the log: {}", changes.join("; "));
-            let remedy = "run `quorate guest apply`, or restore the settings";
-            Finding::new("guest", found, Verdict::Look, remedy)
-        }
-        Some(Ok(_)) if lacks_ports => Finding::new(
-            "guest",
-            "its files and settings match the log, but its NICs have no ports, and lose frames in a burst",
-            Verdict::Look,
-            "run `quorate guest apply` when you need no way back to the version before",
-        ),
-        Some(Ok(_)) => Finding::good("guest", "its files and settings match the log"),
-        None => Finding::good(
-            "guest",
-            "its files match the log's first entry; only a running node knows about later changes",
-        ),
-    }
-}
-
-/// The other nodes, both ways where this one runs.
-fn peers(config: &Config, status: Option<&Status>) -> Vec<Finding> {
-    let others = config
-        .cluster
-        .current_nodes()
-        .map(|(_, node)| node)
-        .filter(|node| node.name != config.node);
-    let look = |node: &quorate_guest::settings::ClusterNode| {
-        let about = format!("node {}", node.name);
-        let way = dial(node.peer);
-        let linked = status.and_then(|status| status.peers.iter().find(|peer| peer.node == node.name));
-        match (way, linked.map(|peer| peer.link_up)) {
-            (Ok(took), Some(true)) => {
-                Finding::good(&about, format!("linked; {} answers in {:.1} ms", node.peer, ms(took)))
-            }
-            (Ok(took), None) => Finding::good(&about, format!("{} answers in {:.1} ms", node.peer, ms(took))),
-            (Ok(_), Some(false)) => {
-                let remedy = "wait if that node is starting or busy; otherwise the nodes reject each other: compare their cluster keys and versions, and read the journal";
-                Finding::new(&about, "answers, but the link is down", Verdict::Wrong, remedy)
-            }
-            (Err(error), _) => {
-                let remedy = "check that the node runs, and that firewalls allow this port between the two hosts";
-                Finding::new(&about, format!("{}: {error}", node.peer), Verdict::Look, remedy)
-            }
-        }
-    };
-    others.map(look).collect()
-}
-
-fn dial(address: SocketAddr) -> std::io::Result<Duration> {
-    let start = Instant::now();
-    TcpStream::connect_timeout(&address, DIAL_MAX).map(|_| start.elapsed())
-}
-
-fn ms(duration: Duration) -> f64 {
-    duration.as_secs_f64() * 1000.0
 }

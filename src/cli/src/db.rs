@@ -110,7 +110,7 @@ async fn last_entry(url: &str, machine: &str, time_limit: Duration) -> Result<St
 /// A table of what an operator must know, and then the log.
 fn check(target: &Target, config: Option<&Config>, json: bool) -> Result<(), Failure> {
     let mut findings = runtime()?.block_on(store::survey(&target.url, &target.machine, target.time_limit))?;
-    let standing = config.and_then(|config| super::check::recovery::standing(config, target.time_limit));
+    let standing = config.and_then(|config| quorate_manage::check::recovery::standing(config, target.time_limit));
     let lacks = standing.as_ref().filter(|found| found.verdict == Verdict::Wrong);
     let lacks = lacks.map(|found| Failure::new(Exit::Config, &found.found, &found.remedy));
     findings.extend(standing);

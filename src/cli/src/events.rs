@@ -14,7 +14,7 @@ use quorate_recorder::site::Site;
 use quorate_recorder::{files, time};
 
 use crate::output::written;
-use crate::{Failure, recorder};
+use crate::{Failure};
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(3);
 const FOLLOW_EVERY_MS: u16 = 500;
@@ -39,7 +39,11 @@ fn since(text: &str) -> Result<u64, &'static str> {
 pub(super) fn events(arguments: &EventsArgs, site: &Site) -> Result<(), Failure> {
     let since_ms = arguments.since.unwrap_or(0);
     let ask = |known| {
-        recorder::ask::<(Option<u64>, Option<Vec<Line>>)>(site, &Request::Lines { since_ms, known }, ANSWER_WITHIN)
+        quorate_manage::events::ask::<(Option<u64>, Option<Vec<Line>>)>(
+            site,
+            &Request::Lines { since_ms, known },
+            ANSWER_WITHIN,
+        )
     };
     let (mut known, mut lines) = ask(None).or_else(|failure| {
         let history = files::read_history(&site.directory(), &mut Vec::new()).map_err(|_| failure.clone())?;

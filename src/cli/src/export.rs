@@ -109,7 +109,11 @@ pub(super) fn export(arguments: &ExportArgs, config: &Config) -> Result<(), Fail
         return write_all(arguments, config, &guest, lost);
     }
     let files = GuestFiles::of_host(config)?;
-    let mut source = Source::of(config, &super::member::readable_url(config)?, arguments.time_limit)?;
+    let mut source = Source::of(
+        config,
+        &quorate_manage::survey::readable_url(config)?,
+        arguments.time_limit,
+    )?;
     let index = super::replay::resolve(arguments.to, &source)?;
     let mut rebuilt = begin(&source, cluster, &files, index, Wanted::State)?;
     super::replay::advance(&mut rebuilt, &mut source, index, &mut History::default())?;

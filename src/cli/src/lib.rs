@@ -289,7 +289,9 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     if let Command::Check(arguments @ check::CheckArgs { plugin: true, .. }) = &cli.command {
         return check::as_plugin(arguments, own.and_then(|file| Ok(Site::load(&file)?))).into();
     }
-    let ((command, event), post) = (recorded.unzip(), |event| recorder::post(own.as_ref().ok()?, event));
+    let ((command, event), post) = (recorded.unzip(), |event| {
+        quorate_manage::events::post(own.as_ref().ok()?, event)
+    });
     event.and_then(post);
     if !matches!(cli.command, Command::Run(_) | Command::Store(_) | Command::Recorder) {
         logging::start_quiet();
@@ -333,17 +335,14 @@ fn dispatch(cli: Cli, own: Result<PathBuf, Failure>) -> Result<(), Failure> {
         Command::Notify(command) => notify::notify(command, &Site::load(&own?)?),
         Command::Wait(arguments) => wait::wait(&arguments, named.is_some(), own),
         Command::Drill(_) if witness()?.is_some() => Err(drill::on_witness()),
-        Command::Drill(arguments) => drill::drill(&arguments, config),
+        Command::Drill(arguments) => drill::drill(&arguments, || Ok(Site::load(&file()?)?)),
         Command::Uplinks => tap::uplinks(&of_service()?),
         Command::Lan => quorate_root::lan(|| Ok(Config::for_root(&file()?)?)),
         Command::Tap { remove: false } => tap::create(&of_service()?),
         Command::Tap { remove: true } => tap::remove(&of_service()?),
         Command::Demo(arguments) => demo::run(&arguments),
-        Command::Status(arguments)
-            if arguments.is_of_this_host()
-                && let Some(witness) = witness()? =>
-        {
-            member::report(&witness, arguments.json)
+        Command::Status(arguments) if arguments.is_of_this_host() && witness()?.is_some() => {
+            member::report(&Site::load(&own?)?, arguments.json)
         }
         Command::Status(arguments) => status::status(&arguments, restored),
         Command::Node(command) => node::node(&command, &own),

@@ -6,10 +6,11 @@ use clap::Args;
 use comfy_table::Table;
 use quorate_guest::settings::{Config, Witness};
 use quorate_manage::install::{SETTINGS, all_settings, check_restored};
-use quorate_membership::tolerance::{Tolerance, tolerance};
+use quorate_membership::survey::Survey;
+use quorate_membership::tolerance::Tolerance;
 use quorate_node::admin::waits::waits_for;
 use quorate_node::admin::{self, AdminError, NodeState};
-use quorate_store::etcd::standing::standings;
+use quorate_recorder::site::Site;
 use serde::Serialize;
 
 use super::{Exit, Failure, power};
@@ -45,14 +46,19 @@ struct Listed {
     ailments: Vec<String>,
 }
 
+impl Listed {
+    fn note(&mut self, survey: Option<Survey>) {
+        self.ailments = survey.as_ref().map_or(Vec::new(), |survey| of_sick(&survey.health));
+        self.tolerance = survey.map(|survey| survey.tolerance);
+    }
+}
+
 fn describe(file: &Path, listed: &mut Listed) -> Result<(), Failure> {
     if file.ends_with(Witness::FILE) {
-        let witness = Witness::load(file)?;
+        let site = Site::load(file)?;
         // Only root may read the store's key.
-        if let Ok((members, health)) = crate::health::beside(&witness) {
-            (listed.tolerance, listed.ailments) = (Some(tolerance(&standings(&members, &health))), of_sick(&health));
-        }
-        (listed.machine, listed.node, listed.state) = (witness.machine, witness.name, "witness".to_owned());
+        listed.note(quorate_manage::survey::now(&site).ok().and_then(|seen| seen.survey));
+        (listed.machine, listed.node, listed.state) = (site.machine, site.host, "witness".to_owned());
         return Ok(());
     }
     let config = Config::in_force(file)?;
@@ -76,7 +82,7 @@ fn describe(file: &Path, listed: &mut Listed) -> Result<(), Failure> {
                 Some(power::state(&status)),
                 NodeState::from(status.readiness).to_string(),
             );
-            (listed.tolerance, listed.ailments) = (status.tolerance(), of_sick(&status.health));
+            listed.note(status.survey());
             listed.nodes_ready = Some(status.nodes.iter().filter(|it| it.state == NodeState::Ready).count());
         }
     }

@@ -97,7 +97,7 @@ impl StoreArgs {
         }
         let config = config()?;
         Ok(Target {
-            url: super::member::readable_url(&config)?,
+            url: quorate_manage::survey::readable_url(&config)?,
             holders: holders(&config),
             ..self.target_of(Some(&config.cluster))?
         })

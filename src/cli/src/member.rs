@@ -1,26 +1,24 @@
 //! This host's member of the built-in store: `quorate store`, and the commands that work on a witness.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use clap::Args;
 use comfy_table::Table;
-use quorate_guest::settings::{Config, ConfigError, LogSettings, Store, Witness};
+use quorate_guest::settings::{Config, ConfigError, LogSettings, Witness};
 use quorate_history::{Event, Service};
 use quorate_host::lifetime::end_with;
 use quorate_host::recorder::{Directory, note};
 use quorate_manage::install::{SETTINGS, guest_folder};
 use quorate_manage::moving::store_of;
+use quorate_manage::survey;
 use quorate_manage::waiting::runtime;
-use quorate_membership::health::HostHealth;
-use quorate_membership::tolerance::{Tolerance, tolerance};
+use quorate_membership::survey::Survey;
+use quorate_membership::tolerance::Tolerance;
 use quorate_node::load::HostCondition;
 use quorate_node::node::scheduling::yield_to_others;
-use quorate_protocol::log::LogError;
-use quorate_store::Finding;
-use quorate_store::etcd::standing::{spare_votes, standings};
-use quorate_store::etcd::status::{self, MemberStatus, WholeMember};
-use quorate_store::member::{self, MemberError, Settings, archive_file, archive_url};
+use quorate_recorder::site::Site;
+use quorate_store::etcd::status::MemberStatus;
+use quorate_store::member::{self, MemberError, Settings, archive_file};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::{Exit, Failure, logging};
@@ -141,74 +139,43 @@ fn of_node(config: Config) -> Result<(Settings, LogSettings), Failure> {
     Ok((settings, config.log))
 }
 
-fn survey(witness: &Witness) -> Result<(Vec<WholeMember>, Vec<HostHealth>), Failure> {
-    let (members, health) = crate::health::beside(witness)?;
-    let works = members.iter().any(|it| it.member == witness.name && it.state.is_up());
-    if !works && let Some(fate) = quorate_manage::fate::of_witness(witness)? {
-        let what = format!("the witness {} {fate}", witness.name);
-        return Err(Failure::new(
-            Exit::Config,
-            what,
-            quorate_manage::init::built_in::retire_witness(&witness.machine),
-        ));
-    }
-    Ok((members, health))
-}
-
-/// `quorate check` on a witness.
-pub(super) fn findings(witness: &Witness) -> Result<Vec<Finding>, Failure> {
-    let (members, health) = survey(witness)?;
-    let mut findings = status::whole_findings(&members, &health, &witness.machine);
-    findings.extend(crate::health::findings(&health, None, |name| {
-        members.iter().any(|it| it.member == name && it.state.is_up())
-    }));
-    Ok(findings)
-}
-
 /// `quorate status` on a witness.
-pub(super) fn report(witness: &Witness, json: bool) -> Result<(), Failure> {
-    let (members, health) = survey(witness)?;
-    let (tolerance, members) = (
-        tolerance(&standings(&members, &health)),
-        WholeMember::released(&members),
-    );
-    match json {
-        true => print_json(&Judged {
-            machine: &witness.machine,
-            store_members: members,
-            tolerance,
-            hosts: health.iter().filter_map(HostCondition::of).collect(),
-            health: crate::health::keys(&health),
-        }),
-        false => print(
-            format!(
-                "{} is a witness of {}\n{}{}",
-                witness.name,
-                witness.machine,
-                crate::health::show(&health),
-                show(&members, &tolerance)
-            )
-            .as_bytes(),
-        ),
+pub(super) fn report(site: &Site, json: bool) -> Result<(), Failure> {
+    let seen = survey::now(site)?;
+    let survey = survey::of_witness(site, &seen)?;
+    if json {
+        return print_json(&Judged {
+            machine: &site.machine,
+            store_members: MemberStatus::all_of(survey),
+            tolerance: &survey.tolerance,
+            hosts: HostCondition::of_all(&survey.health, &survey.reports),
+            health: crate::health::keys(&survey.health),
+        });
     }
+    let (name, machine, health) = (&site.host, &site.machine, crate::health::show(&survey.health));
+    print(format!("{name} is a witness of {machine}\n{health}{}", show(survey)).as_bytes())
 }
 
 #[derive(serde::Serialize)]
 struct Judged<'a> {
     machine: &'a str,
     store_members: Vec<MemberStatus>,
-    tolerance: Tolerance,
+    tolerance: &'a Tolerance,
     hosts: Vec<HostCondition>,
     #[serde(flatten)]
     health: crate::health::Keys,
 }
 
-/// The members for people.
-pub(super) fn show(members: &[MemberStatus], tolerance: &Tolerance) -> String {
+/// The members, if there are any, and the verdict.
+pub(super) fn show(survey: &Survey) -> String {
+    let verdict = format!("\n {}\n", survey.tolerance.summary);
+    if survey.members().next().is_none() {
+        return verdict;
+    }
     let mut table = Table::new();
     table.load_style(comfy_table::presets::NOTHING);
     table.set_header(["store member", "state", "archive"]);
-    for member in members {
+    for (name, member) in survey.members() {
         let archive = match (&member.fault, member.fetching) {
             (Some(fault), _) => fault.clone(),
             (_, Some((has, of))) => format!("has fetched {} of {} MiB", has >> 20, of >> 20),
@@ -216,26 +183,7 @@ pub(super) fn show(members: &[MemberStatus], tolerance: &Tolerance) -> String {
             _ if member.archived == 0 => String::new(),
             _ => format!("up to entry {}", member.archived),
         };
-        table.add_row([member.member.clone(), member.state.to_string(), archive]);
+        table.add_row([name.to_owned(), member.state.to_string(), archive]);
     }
-    format!("\n{}\n {}\n", table.trim_fmt(), tolerance.summary)
-}
-
-const QUORUM_ANSWERS_WITHIN: Duration = Duration::from_secs(3);
-
-/// The URL from which this host can read the machine's past: that of its own archive while the built-in store has no quorum.
-pub(super) fn readable_url(config: &Config) -> Result<String, Failure> {
-    let (url, machine) = (config.cluster.store.url(), &config.cluster.machine);
-    let archive = archive_file(&config.state_dir, machine);
-    // A member goes on saying that it leads for some seconds after the others are gone.
-    let has_quorum = async || {
-        let reach = || quorate_store::open(&url, machine, QUORUM_ANSWERS_WITHIN, quorate_store::Missing::Refuse);
-        let spare = spare_votes(&status::whole_members(&url, machine).await?);
-        Ok::<_, LogError>(spare > 0 || spare == 0 && !matches!(reach().await, Err(LogError::Unavailable(_))))
-    };
-    if !matches!(config.cluster.store, Store::Etcd(_)) || !archive.exists() || runtime()?.block_on(has_quorum())? {
-        return Ok(url);
-    }
-    eprintln!("the store has no quorum: reading this host's archive, which may lack the newest entries");
-    Ok(archive_url(&config.state_dir, machine))
+    format!("\n{}{verdict}", table.trim_fmt())
 }

@@ -102,11 +102,7 @@ fn drain(
     let for_s = back_after.map(|after| after.as_secs().max(1));
     let before = socket.connect(&config)?.whole_status()?;
     socket.connect(&config)?.drain(for_s, force)?;
-    let tolerance = if socket.is_named() {
-        before.tolerance()
-    } else {
-        before.protection(&config()?.cluster.store)
-    };
+    let tolerance = before.survey().map(|survey| survey.tolerance);
     if let Some(tolerance) = tolerance.filter(|it| !it.may_fail.contains(&before.node)) {
         eprintln!(
             "warning: do not stop this host before `quorate wait` returns: {}",

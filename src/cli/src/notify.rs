@@ -11,9 +11,9 @@ use quorate_recorder::delivery;
 use quorate_recorder::site::Site;
 
 use crate::output::{print, print_json};
-use crate::recorder::ask;
 use crate::values::seconds;
 use crate::{Exit, Failure};
+use quorate_manage::events::ask;
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(40);
 

@@ -1,22 +1,16 @@
-//! Runs this host's recorder, asks it, and tells it of commands.
+//! Runs this host's recorder, and finds the event of a command.
 
 use std::ffi::OsString;
 use std::io;
 use std::path::Path;
-use std::time::Duration;
 
 use clap::ArgMatches;
 use nix::unistd::{Uid, User};
 use quorate_guest::settings::ConfigError;
-use quorate_history::request::Request;
 use quorate_history::{Event, Service, Text};
-use quorate_host::recorder::{Directory, Notes, note, record};
-use quorate_manage::fate::REMOVED;
-use quorate_manage::install::clear_host;
-use quorate_manage::node_files::as_owner;
+use quorate_host::recorder::{Directory, Notes, note};
 use quorate_recorder::RecorderError;
 use quorate_recorder::site::Site;
-use serde::de::DeserializeOwned;
 
 use crate::{Exit, Failure, logging};
 
@@ -88,33 +82,6 @@ pub(crate) fn attach(
         .into_iter()
         .for_each(|service| note(Event::ServiceStart { service }));
     Ok((notes, recorder.transpose().map_err(failed)?))
-}
-
-pub(crate) fn ask<T: DeserializeOwned>(site: &Site, request: &Request, timeout: Duration) -> Result<T, Failure> {
-    site.directory().ask(request, timeout).map_err(|error| {
-        let (what, verb) = match error.kind() {
-            _ if site.is_removed() => {
-                return Failure::new(Exit::Config, format!("this host {REMOVED}"), clear_host(&site.machine));
-            }
-            io::ErrorKind::PermissionDenied => {
-                return Failure::of_file(&error, format!("{}: {error}", site.directory().0.display()));
-            }
-            io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused => ("does not run", "start"),
-            _ => ("does not answer", "restart"),
-        };
-        let fix = format!("run `systemctl {verb} quorate-recorder@{}`", site.machine);
-        Failure::new(Exit::Temporary, format!("this host's recorder {what}"), fix)
-    })
-}
-
-/// Puts `event` into the history of the machine with the settings in `file`, if that has one here.
-pub(crate) fn post(file: &Path, event: Event) -> Option<()> {
-    let site = Site::load(file).ok()?;
-    as_owner(&site.directory().0, &site.state_dir, || {
-        site.directory().post(&record(event))
-    })
-    .ok()?
-    .ok()
 }
 
 /// This command's name and its event, if it changes this host's machine.

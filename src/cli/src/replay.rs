@@ -86,7 +86,11 @@ pub(super) fn replay(arguments: &ReplayArgs, config: impl FnOnce() -> Result<Con
         return Err(Failure::new(Exit::Usage, what, "disks are numbered from 0"));
     }
     let files = GuestFiles::of_host(&config)?;
-    let mut source = Source::of(&config, &super::member::readable_url(&config)?, arguments.time_limit)?;
+    let mut source = Source::of(
+        &config,
+        &quorate_manage::survey::readable_url(&config)?,
+        arguments.time_limit,
+    )?;
     let index = resolve(arguments.to, &source)?;
     let wanted = match arguments.console || arguments.capture.is_some() {
         true => Wanted::History,

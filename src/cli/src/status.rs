@@ -9,11 +9,11 @@ use clap::Args;
 use comfy_table::Table;
 use quorate_guest::explain::rfc3339;
 use quorate_guest::settings::Config;
+use quorate_manage::running::{show_checkpoint, show_checkpoints};
 use quorate_membership::tolerance::Tolerance;
 use quorate_node::admin::probes::PathStatus;
 use quorate_node::admin::{
-    CheckpointStatus, EvictedNode, NodeRole, NodeState, NodeStatus, PeerStatus, Process, Status, StoppedMachine,
-    WholeStatus, word,
+    EvictedNode, NodeRole, NodeState, NodeStatus, PeerStatus, Process, Status, StoppedMachine, WholeStatus, word,
 };
 use quorate_node::load::HostCondition;
 use quorate_protocol::log::AgreedTime;
@@ -53,7 +53,7 @@ pub(super) fn status(arguments: &StatusArgs, config: impl FnOnce() -> Result<Con
     }
     let whole = arguments.socket.connect(config)?.whole_status()?;
     let (
-        tolerance,
+        survey,
         WholeStatus {
             mut status,
             paths,
@@ -62,7 +62,7 @@ pub(super) fn status(arguments: &StatusArgs, config: impl FnOnce() -> Result<Con
             waits,
             ..
         },
-    ) = (whole.tolerance(), whole);
+    ) = (whole.survey(), whole);
     if arguments.json {
         // The first release's name of this counter. Metrics have only one name, so that their sum is right.
         let dropped = &mut status.edge.dropped;
@@ -71,7 +71,7 @@ pub(super) fn status(arguments: &StatusArgs, config: impl FnOnce() -> Result<Con
         }
         return print_json(&Judged {
             status,
-            tolerance,
+            tolerance: survey.map(|survey| survey.tolerance),
             paths,
             hosts,
             health: crate::health::keys(&health),
@@ -84,8 +84,7 @@ pub(super) fn status(arguments: &StatusArgs, config: impl FnOnce() -> Result<Con
         .filter(|_| status.behind.is_none())
         .map(|what| format!("The node is {what}.\n"));
     let health = waits.unwrap_or_default() + &crate::health::show(&health);
-    let show_members = |tolerance| super::member::show(&status.store_members, &tolerance);
-    let members = tolerance.map(show_members).unwrap_or_default();
+    let members = survey.as_ref().map(super::member::show).unwrap_or_default();
     print(
         format!(
             "{}\n{}{}{}{health}{members}",
@@ -380,40 +379,6 @@ fn show_readiness(readiness: Readiness) -> &'static str {
         Readiness::Evicted => {
             "not ready: evicted, its state differed from the majority's; `quorate node readmit` allows it to return"
         }
-    }
-}
-
-/// The newest confirmed checkpoint, and what it lacks.
-pub(super) fn show_checkpoints(status: &Status) -> Option<String> {
-    let Some(all) = status.checkpoints else {
-        return status.checkpoint.map(show_checkpoint);
-    };
-    let mut text = match status.checkpoint {
-        Some(CheckpointStatus { index, age_ms }) => format!("{index}, {} s old", age_ms.unwrap_or(all.age_ms) / 1000),
-        None => format!("none after {} s", all.age_ms / 1000),
-    };
-    if all.is_overdue() {
-        text += ": overdue";
-    } else if all.every_s >= 60 {
-        let _ = write!(
-            text,
-            "; at the present need, the next comes when it is {} min old",
-            all.every_s.div_ceil(60)
-        );
-    }
-    if all.unstored_bytes >= 1 << 20 {
-        let _ = write!(text, "; the guest has written {} MiB since", all.unstored_bytes >> 20);
-    }
-    if let Some(copy) = all.copy {
-        let _ = write!(text, "; this node's copy has {copy}");
-    }
-    Some(text)
-}
-
-fn show_checkpoint(checkpoint: CheckpointStatus) -> String {
-    match checkpoint.age_ms {
-        Some(age_ms) => format!("{}, {} s old", checkpoint.index, age_ms / 1000),
-        None => checkpoint.index.to_string(),
     }
 }
 

@@ -91,7 +91,7 @@ impl Upgrade<'_> {
         if !quorate_host::build::is_before_0_3(self.version.as_str()) {
             return Ok(());
         }
-        if super::admin::device_config(&self.socket)?.is_some_and(|it| it.has_ports()) {
+        if quorate_manage::running::device_config(&self.socket)?.is_some_and(|it| it.has_ports()) {
             return Err(Failure::new(
                 Exit::Data,
                 format!("this machine has ports, which version {} cannot read", self.version),

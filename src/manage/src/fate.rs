@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_guest::settings::{Config, Witness};
-use quorate_store::etcd::status;
+use quorate_store::etcd::reports;
 use quorate_store::{Etcd, Missing};
 
 use crate::install::clear_host;
@@ -42,7 +42,7 @@ pub(crate) fn refuse_if_gone(config: &Config, time_limit: Duration) -> Result<()
 /// What has become of this `witness`, if the store goes on without it.
 pub fn of_witness(witness: &Witness) -> Result<Option<&'static str>, Failure> {
     let (url, machine) = (&witness.store, &witness.machine);
-    let roster = runtime()?.block_on(status::roster(url, machine))?.unwrap_or_default();
+    let roster = runtime()?.block_on(reports::roster(url, machine))?.unwrap_or_default();
     let is_out = url
         .position(&witness.name)
         .is_some_and(|at| roster.evicts(url.members[at].address));

@@ -8,8 +8,12 @@
 
 pub mod backup;
 pub mod change;
+pub mod check;
+pub mod drill;
+pub mod events;
 pub mod examine;
 pub mod fate;
+pub mod heartbeats;
 pub mod import;
 pub mod in_force;
 pub mod init;
@@ -23,10 +27,12 @@ pub mod rekey;
 pub mod removal;
 pub mod report;
 pub mod restore;
+pub mod running;
 #[cfg(test)]
 mod sample;
 pub mod services;
 pub mod ssh;
+pub mod survey;
 pub mod verdict;
 pub mod wait;
 pub mod waiting;

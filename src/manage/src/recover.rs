@@ -91,6 +91,8 @@ struct Own<'a> {
     /// It runs, and serves.
     serves: bool,
     remains: Option<&'a damage::Remains>,
+    /// The hosts of the built-in store that do not answer, if they could have formed a quorum.
+    unknown_quorum: Option<Vec<String>>,
 }
 
 /// `tell` gets the result before the guest's files are copied, which may take long. `None`: nothing had to be done.
@@ -117,6 +119,7 @@ pub fn recover(
         genesis,
         reached,
         remains: None,
+        unknown_quorum: None,
     };
     if !own.serves && arguments.store.is_none() {
         crate::fate::refuse_if_gone(config, FORMER_TIMEOUT.min(arguments.time_limit))?;

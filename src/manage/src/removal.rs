@@ -10,8 +10,6 @@ use std::time::Duration;
 use quorate_guest::settings::{Config, Store, Witness};
 use quorate_node::admin;
 use quorate_protocol::log::LogError;
-use quorate_store::etcd::standing::voters;
-use quorate_store::etcd::status;
 use quorate_store::etcd::url::Member;
 use quorate_store::heartbeats::Heartbeats;
 use quorate_store::{self as store, Missing};
@@ -201,13 +199,8 @@ fn is_listed(config: &Config) -> Result<bool, Failure> {
 /// The quorum may still need the member of a removed node.
 fn check_member_is_out(store: &Store, machine: &str, member: &Member) -> Result<(), Failure> {
     let Store::Etcd(url) = store else { return Ok(()) };
-    let (own, runtime) = (member.address.to_string(), runtime()?);
-    let is_out = || {
-        let members = runtime
-            .block_on(status::whole_members(&url.to_string(), machine))
-            .ok()?;
-        (!voters(&members).contains(&own)).then_some(())
-    };
+    let own = member.address.to_string();
+    let is_out = || (!crate::survey::of_members(url, machine).ok()?.voters().contains(&own)).then_some(());
     poll(TIMEOUT, is_out).ok_or_else(|| {
         let what = format!("{} is removed, but its member still votes in the store", member.name);
         Failure::unchanged(

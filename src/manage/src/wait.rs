@@ -5,28 +5,23 @@ use std::time::{Duration, Instant};
 
 use quorate_membership::Host;
 use quorate_recorder::site::Site;
-use quorate_recorder::survey::Survey;
 use quorate_store::{Etcd, Missing};
-use tokio::runtime::Runtime;
 
 use crate::report::{note, step};
 use crate::waiting::runtime;
-use crate::{Exit, Failure};
+use crate::{Exit, Failure, survey};
 
 const STORE_TIMEOUT: Duration = Duration::from_secs(10);
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// A node's word on the members can be so old.
+/// The members have tried their paths again by then.
 const STEADY: Duration = Duration::from_secs(4);
 /// When the invited hosts work, the verdict on the others settles within this time.
 const OTHERS_WITHIN: Duration = Duration::from_secs(30);
 
 /// Waits until the machines with the settings in `files` can bear the loss of this host, or of `any` one.
 pub fn until_spare(files: &[PathBuf], any: bool, timeout: Option<Duration>) -> Result<(), Failure> {
-    let runtime = runtime()?;
     until_clear(timeout, "stop no host now; see `quorate check`", || {
-        let obstacles = files
-            .iter()
-            .map(|file| runtime.block_on(obstacle(Site::load(file)?, any)));
+        let obstacles = files.iter().map(|file| obstacle(&Site::load(file)?, any));
         Ok(obstacles
             .filter_map(Result::transpose)
             .collect::<Result<Vec<_>, _>>()?
@@ -38,15 +33,15 @@ pub fn until_spare(files: &[PathBuf], any: bool, timeout: Option<Duration>) -> R
 /// Waits until the `hosts` work for the machine with the settings in `file`, and any one host may fail if there are enough for that.
 /// Returns what to tell.
 pub(crate) fn until_joined(file: &Path, hosts: &[String], timeout: Duration) -> Result<String, Failure> {
-    let (runtime, mut verdict, mut joined_at) = (runtime()?, String::new(), None);
+    let (mut verdict, mut joined_at) = (String::new(), None);
     let fix = "`quorate check` on each host says why; repeat this command to wait longer";
     until_clear(Some(timeout), fix, || {
         let site = Site::load(file)?;
-        let survey = survey(&runtime, &site)?;
-        let Some(tolerance) = &survey.tolerance else {
+        let seen = survey::now(&site)?;
+        let Some(tolerance) = seen.tolerance() else {
             return Ok(format!("{}: this host's node does not answer", site.machine));
         };
-        let have_joined = hosts.iter().chain([&site.host]).all(|host| survey.works(&site, host));
+        let have_joined = hosts.iter().chain([&site.host]).all(|host| seen.works(&site, host));
         let is_done = have_joined && (tolerance.spare_hosts > 0 || !site.can_be_protected());
         joined_at = have_joined.then(|| joined_at.unwrap_or_else(Instant::now));
         if !is_done && joined_at.is_some_and(|at| at.elapsed() > OTHERS_WITHIN) {
@@ -73,16 +68,12 @@ pub(crate) fn until_joined(file: &Path, hosts: &[String], timeout: Duration) -> 
 
 /// Those of the hosts of `site` that work now.
 pub(crate) fn working(site: &Site) -> Result<Vec<Host>, Failure> {
-    let survey = survey(&runtime()?, site)?;
+    let seen = survey::now(site)?;
     Ok(site
         .peers()
         .into_iter()
-        .filter(|(name, _)| survey.works(site, name))
+        .filter(|(name, _)| seen.works(site, name))
         .collect())
-}
-
-fn survey(runtime: &Runtime, site: &Site) -> Result<Survey, Failure> {
-    runtime.block_on(async { Ok(Survey::take(site, &site.hosts()?).await) })
 }
 
 /// Waits until `obstacles` has named none for a while.
@@ -118,8 +109,7 @@ fn until_clear(
 /// Of two hosts that wait at once, one gets the turn. The other one waits again, and then sees that restart.
 pub(crate) fn until_bearable(site: &Site) -> Result<(), Failure> {
     let (runtime, url) = (runtime()?, site.store.url());
-    let survey = survey(&runtime, site)?;
-    if !site.can_be_protected() || survey.tolerance.is_some_and(|it| it.spare_hosts < 0) {
+    if !site.can_be_protected() || survey::now(site)?.tolerance().is_some_and(|it| it.spare_hosts < 0) {
         return Ok(());
     }
     let wait = || until_spare(std::slice::from_ref(&site.file), false, None);
@@ -137,18 +127,18 @@ pub(crate) fn until_bearable(site: &Site) -> Result<(), Failure> {
     }
 }
 
-async fn obstacle(site: Site, is_for_any: bool) -> Result<Option<String>, Failure> {
+fn obstacle(site: &Site, is_for_any: bool) -> Result<Option<String>, Failure> {
     if site.is_removed() {
         return Ok(None);
     }
-    let site = site.updated().await?;
-    let survey = Survey::take(&site, &site.hosts()?).await;
-    let Some(tolerance) = &survey.tolerance else {
+    let site = runtime()?.block_on(site.clone().updated())?;
+    let seen = survey::now(&site)?;
+    let Some(tolerance) = seen.tolerance() else {
         return Ok(Some(format!("{}: this host's node does not answer", site.machine)));
     };
     // A host that is on its way back is waited for: a script that has rebooted it goes on to the next one.
     let may_stop =
-        !is_for_any && tolerance.may_fail.contains(&site.host) && (survey.stays_out(&site) || !site.can_be_protected());
+        !is_for_any && tolerance.may_fail.contains(&site.host) && (seen.stays_out(&site) || !site.can_be_protected());
     match tolerance.spare_hosts > 0 || may_stop && !is_booting() {
         true => Ok(None),
         false if site.can_be_protected() => Ok(Some(format!("{}: {}", site.machine, tolerance.summary))),

@@ -5,10 +5,40 @@
 use std::net::SocketAddr;
 
 use crate::Host;
-use crate::tolerance::{Standing, may_leave, tolerance};
+use crate::report::NodeState;
+use crate::tolerance::{Standing, has_store, may_leave};
 
 /// Further nodes have no member: five withstand two failures, and each one slows every append.
 pub const NODE_MEMBERS_MAX: usize = 5;
+
+/// Whether the log can take a change of the settings. Only without that may a command write the change into its host's file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Majority {
+    /// This host's node follows the log, and so do most nodes.
+    Follows,
+    /// That will be so when the nodes are ready that run.
+    Coming,
+    /// That depends on nodes whose links have just broken.
+    Unclear,
+    /// It needs an operator.
+    Lacks,
+}
+
+/// Judges by the state of this host's `own` node, and by what that says of the `others`.
+#[must_use]
+pub fn majority(own: NodeState, others: &[NodeState]) -> Majority {
+    use NodeState::{CatchingUp, LostDatabase, LostLink, Unconfirmed, Unlisted};
+    let are_most = |also: &[NodeState]| {
+        let counts = |state: &NodeState| state.follows() || also.contains(state);
+        counts(&own) && 2 * (1 + others.iter().filter(|state| counts(state)).count()) > 1 + others.len()
+    };
+    match () {
+        () if are_most(&[]) => Majority::Follows,
+        () if are_most(&[Unconfirmed, CatchingUp, Unlisted, LostDatabase]) => Majority::Coming,
+        () if are_most(&[Unconfirmed, CatchingUp, Unlisted, LostDatabase, LostLink]) => Majority::Unclear,
+        () => Majority::Lacks,
+    }
+}
 
 /// What the operator wants for a host of some name. An address is the one for the node's peers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -184,9 +214,8 @@ impl Command {
 
     fn after_removal(&self, facts: &Facts) -> Result<Action, Refusal> {
         let removed = facts.nodes.iter().rfind(|it| it.name == self.name);
-        let has_store = facts.hosts.is_empty() || tolerance(&facts.hosts).spare_hosts >= 0;
         match self.wish {
-            _ if removed.ok_or(Refusal::Unknown)?.votes || !has_store => Ok(Action::Wait),
+            _ if removed.ok_or(Refusal::Unknown)?.votes || !has_store(&facts.hosts) => Ok(Action::Wait),
             Wish::Remove | Wish::AddWitness(_) => Ok(Action::Done),
             Wish::Add(address) | Wish::Replace(address) => self.add(facts, address),
         }

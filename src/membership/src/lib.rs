@@ -22,8 +22,11 @@ mod rank;
 pub mod readdress;
 pub mod recovery;
 pub mod rekey;
+pub mod remains;
+pub mod report;
 mod roster;
 mod step;
+pub mod survey;
 pub mod tolerance;
 pub mod version;
 

@@ -2,7 +2,7 @@
 //!
 //! While most nodes run, the log takes one new address at a time. Otherwise each host writes the addresses into its own file.
 
-use crate::tolerance::{Standing, may_leave, tolerance};
+use crate::tolerance::{Standing, has_store, may_leave};
 
 /// One look at the cluster, at the addresses that this host has known so far.
 #[derive(Debug, Clone)]
@@ -52,7 +52,7 @@ pub enum Refusal {
 pub fn plan(facts: &Facts) -> Result<Vec<Action>, Refusal> {
     use Action::{Announce, File, Log, RestartMember, RestartNode, Wait};
     let voters = || facts.hosts.iter().filter(|it| it.vote.is_some());
-    let has_quorum = !facts.hosts.is_empty() && tolerance(&facts.hosts).spare_hosts >= 0;
+    let has_quorum = !facts.hosts.is_empty() && has_store(&facts.hosts);
     if facts.moving.len() > 1 && (has_quorum || facts.has_majority) {
         return Err(Refusal::OneAtATime);
     }

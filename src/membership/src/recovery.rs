@@ -3,6 +3,8 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use crate::report::MemberState;
+use crate::survey::Survey;
 use crate::{Rank, Report};
 
 /// How long the member may take to begin the cluster.
@@ -103,6 +105,35 @@ pub fn may_begin(own: SocketAddr, reports: &[Report], is_useless: bool) -> Resul
         Some(other) => Err(Refusal::Contended(other.address)),
         None => Ok(()),
     }
+}
+
+/// The hosts whose entries a recovery on the host `own` does not get, if they could have formed a quorum. What they have answered is unknown
+/// then. Otherwise each committed entry is on a disk that the recovery reads. `with_etcd`: the members that answer, and have etcd's log.
+#[must_use]
+pub fn unknown_quorum(survey: &Survey, own: &str, with_etcd: &[&str]) -> Option<Vec<String>> {
+    let generation = survey.members().map(|(_, member)| member.rank.generation()).max();
+    // A member that joins lacks earlier entries.
+    let has_voted = |name: &str| {
+        let member = survey.member(name);
+        member
+            .is_some_and(|member| member.state != MemberState::Joining && Some(member.rank.generation()) == generation)
+    };
+    let is_read = |name: &str| with_etcd.contains(&name) && (name == own || has_voted(name));
+    // Each of these lists may be out of date, so none of them may have such a quorum.
+    let mut lists = vec![Vec::from_iter(survey.members().map(|(name, _)| name))];
+    for (_, member) in survey.members() {
+        lists.push(member.voters.iter().map(String::as_str).collect());
+        lists.push(member.roster.members.iter().map(|host| host.0.as_str()).collect());
+    }
+    lists.into_iter().find_map(|voters| {
+        let unknown = Vec::from_iter(
+            voters
+                .iter()
+                .filter(|name| !is_read(name))
+                .map(|name| (*name).to_owned()),
+        );
+        (2 * unknown.len() > voters.len()).then_some(unknown)
+    })
 }
 
 #[cfg(test)]

@@ -1,6 +1,8 @@
-//! The one answer to "which hosts may fail now?", for every command, the metrics and the browser console.
+//! The one answer to "which hosts may fail now?". Only the [survey](crate::survey) asks.
 
 use serde::Serialize;
+
+use crate::survey::{Blocked, StoreKind};
 
 /// Something that the guest needs of a host. `None`: the host does not have it. An error says why it does not work now.
 pub type Part = Option<Result<(), String>>;
@@ -18,6 +20,12 @@ pub struct Standing {
     pub node: Part,
     /// Why nobody should rely on it, although it may work now.
     pub risk: Option<String>,
+    /// The paths from it that are not proved.
+    pub blocked: Vec<Blocked>,
+    /// Its member is too old to try its paths. The verdict says so, but counts the host, because an upgrade waits for the verdict.
+    pub tries_no_paths: bool,
+    /// Nothing is heard from it, so it may be off, or go on without the others.
+    pub is_silent: bool,
 }
 
 /// The answer.
@@ -77,6 +85,28 @@ fn spare(hosts: &[Standing], counts: impl Fn(&Standing) -> bool) -> i64 {
     each.into_iter().flatten().min().unwrap_or(-1)
 }
 
+/// The paths between hosts that both contribute something. Any of them may be needed, because it is not known who would lead next.
+fn needed_paths(hosts: &[Standing]) -> impl Iterator<Item = &Blocked> {
+    let contributes = |name: &String| {
+        let mut parts = hosts
+            .iter()
+            .filter(|host| host.name == *name)
+            .flat_map(|host| [&host.vote, &host.node]);
+        parts.any(|part| matches!(part, Some(Ok(()))))
+    };
+    let all = hosts.iter().flat_map(|host| &host.blocked);
+    all.filter(move |path| contributes(&path.from) && contributes(&path.to))
+}
+
+/// Whether the hosts that are not heard could have what the guest needs.
+fn may_go_on_unheard(hosts: &[Standing]) -> bool {
+    let voters = || hosts.iter().filter(|host| host.vote.is_some());
+    match voters().count() {
+        0 => hosts.iter().any(|host| host.is_silent),
+        all => 2 * voters().filter(|host| host.is_silent).count() > all,
+    }
+}
+
 impl Standing {
     /// The first thing that is wrong with it.
     fn reason(&self) -> Option<String> {
@@ -86,43 +116,73 @@ impl Standing {
     }
 }
 
-/// Judges `hosts`.
-#[must_use]
-pub fn tolerance(hosts: &[Standing]) -> Tolerance {
-    let outage = [VOTES, ARCHIVES, NODES]
-        .into_iter()
-        .find(|need| need.is_out(hosts))
-        .map(|need| need.outage);
-    let survives = |lost: &&Standing| spare(hosts, |it| it.risk.is_none() && it.name != lost.name) >= 0;
-    let spare_hosts = outage.map_or_else(|| spare(hosts, |it| it.risk.is_none()).max(0), |_| -1);
-    let voters: Vec<&str> = hosts
-        .iter()
-        .filter(|it| it.vote.is_some())
-        .map(|it| &*it.name)
-        .collect();
-    let verdict = match (outage, spare_hosts, &voters[..]) {
-        (Some(outage), ..) => outage.to_owned(),
-        (_, _, [only]) => format!("the machine is on {only} alone: if that host is lost, the machine is lost"),
-        (_, _, [one, other]) => {
-            format!("every entry is on {one} and {other}, but the guest pauses if either host fails")
-        }
-        (_, 0, _) if matches!(VOTES.spare(hosts, |_| true), Some(..=0)) => {
-            "the guest pauses if one more host fails".to_owned()
-        }
-        (_, 0, _) => "no further host may fail".to_owned(),
-        (_, 1, _) => "any one host may fail".to_owned(),
-        (_, spare, _) => format!("any {spare} hosts may fail"),
+/// Judges the `hosts` of a machine with this kind of `store`.
+pub(crate) fn tolerance(store: StoreKind, hosts: &[Standing]) -> Tolerance {
+    let outage = [VOTES, ARCHIVES, NODES].into_iter().find(|need| need.is_out(hosts));
+    let survives = |lost: &&Standing| {
+        store != StoreKind::File
+            && spare(hosts, |it| it.risk.is_none() && it.name != lost.name) >= 0
+            && needed_paths(hosts).all(|path| path.from == lost.name || path.to == lost.name)
     };
-    let reasons: Vec<String> = hosts.iter().filter_map(Standing::reason).collect();
+    let (spare_hosts, verdict) = match outage {
+        Some(need) if may_go_on_unheard(hosts) => (
+            -1,
+            format!("{}, unless the other hosts go on without this one", need.outage),
+        ),
+        Some(need) => (-1, need.outage.to_owned()),
+        None if store == StoreKind::File => (
+            0,
+            "the log is in one SQLite file: if its host is lost, the machine is lost".to_owned(),
+        ),
+        None if needed_paths(hosts).next().is_some() => (0, in_words(hosts, 0)),
+        None => {
+            let spare_hosts = spare(hosts, |it| it.risk.is_none()).max(0);
+            (spare_hosts, in_words(hosts, spare_hosts))
+        }
+    };
+    let paths = hosts.iter().flat_map(|host| &host.blocked).map(Blocked::to_string);
+    let reasons = Vec::from_iter(hosts.iter().filter_map(Standing::reason).chain(paths));
+    let mut summary = match reasons.is_empty() {
+        true => verdict,
+        false => format!("{verdict} ({})", reasons.join("; ")),
+    };
+    if store == StoreKind::Database && spare_hosts >= 0 {
+        summary += "; `quorate db check` judges the database's own hosts";
+    }
     Tolerance {
         spare_hosts,
         may_fail: hosts.iter().filter(survives).map(|it| it.name.clone()).collect(),
-        summary: match reasons.is_empty() {
-            true => verdict,
-            false => format!("{verdict} ({})", reasons.join("; ")),
-        },
+        summary,
         reasons,
     }
+}
+
+/// The verdict on `hosts` that run the guest.
+fn in_words(hosts: &[Standing], spare_hosts: i64) -> String {
+    let names = |is_so: fn(&Standing) -> bool| Vec::from_iter(hosts.iter().filter(|it| is_so(it)).map(|it| &*it.name));
+    let caveat = match &names(|host| host.tries_no_paths)[..] {
+        [] => String::new(),
+        old => format!(
+            ", unless a port is closed: restart the member on {}, whose version tries none",
+            old.join(" and ")
+        ),
+    };
+    match (spare_hosts, &names(|host| host.vote.is_some())[..]) {
+        (_, [only]) => format!("the machine is on {only} alone: if that host is lost, the machine is lost"),
+        (_, [one, other]) => format!("every entry is on {one} and {other}, but the guest pauses if either host fails"),
+        (0, _) if matches!(VOTES.spare(hosts, |_| true), Some(..=0)) => {
+            "the guest pauses if one more host fails".to_owned()
+        }
+        (0, _) => "no further host may fail".to_owned(),
+        (1, _) => format!("any one host may fail{caveat}"),
+        (spare, _) => format!("any {spare} hosts may fail{caveat}"),
+    }
+}
+
+/// Whether the built-in store of these `hosts` has a quorum and an archive.
+#[must_use]
+pub fn has_store(hosts: &[Standing]) -> bool {
+    !VOTES.is_out(hosts) && !ARCHIVES.is_out(hosts)
 }
 
 /// Checks that the store goes on when the host called `name` is no member any more.
@@ -136,7 +196,9 @@ pub fn may_leave(hosts: &[Standing], name: &str) -> Result<(), Vec<String>> {
         takes_one && need.spare(&others, |_| true).is_none_or(|spare| spare < 0)
     };
     let Some(need) = [VOTES, ARCHIVES].into_iter().find(lacks) else {
-        return Ok(());
+        let is_voter = leaving.iter().any(|host| host.vote.is_some());
+        let paths = Vec::from_iter(needed_paths(&others).filter(|_| is_voter).map(Blocked::to_string));
+        return if paths.is_empty() { Ok(()) } else { Err(paths) };
     };
     let missing = others.iter().filter(|it| (need.part)(it) != &Some(Ok(())));
     Err(missing.filter_map(Standing::reason).collect())
@@ -160,6 +222,7 @@ mod tests {
                 archive: part(1, "archive"),
                 node: part(2, "node"),
                 risk: word.ends_with('!').then(|| "risk".to_owned()),
+                ..Standing::default()
             }
         };
         ('a'..).zip(words.split(' ')).map(host).collect()
@@ -199,7 +262,7 @@ mod tests {
                 "no node serves, so the guest is paused (a: node; b: node)",
             ),
         ] {
-            let found = tolerance(&hosts(words));
+            let found = tolerance(StoreKind::BuiltIn, &hosts(words));
             let found = (found.spare_hosts, found.may_fail.concat(), found.summary);
             assert_eq!(found, (spare, may_fail.to_owned(), summary.to_owned()), "{words}");
         }

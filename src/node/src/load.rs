@@ -2,25 +2,9 @@
 
 use quorate_host::writes::Rate;
 pub use quorate_membership::health::Part;
-use quorate_membership::health::{Fitness, HostHealth};
-use quorate_protocol::log::NodeId;
+use quorate_membership::health::{Fitness, HostHealth, Vitals, judge_alone};
+use quorate_membership::report::HostReport;
 use serde::{Deserialize, Serialize};
-
-/// What a node tells the others over its links. Nodes of release 0.3.0 read it, so its fields must stay.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Load {
-    pub waits_percent: u8,
-    pub runs_percent: u8,
-    pub disk_ms: u32,
-    pub free_disk_bytes: Option<u64>,
-    /// It has entries that it should have executed by now.
-    pub lags: bool,
-    pub store_ms: u32,
-    /// The round trip to each other node.
-    pub links_ms: Vec<(NodeId, u32)>,
-    /// For each snapshot, its time according to the log and its real time, in nanoseconds.
-    pub snapshots: Vec<(u64, u64)>,
-}
 
 /// An ailment in words.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -80,9 +64,26 @@ impl HostVerdict {
 }
 
 impl HostCondition {
-    /// `None`: it is not heard.
+    /// Those of the hosts that a monitor hears, and of those whose nodes have reported.
     #[must_use]
-    pub fn of(health: &HostHealth) -> Option<HostCondition> {
+    pub fn of_all(health: &[HostHealth], reports: &[HostReport]) -> Vec<HostCondition> {
+        let mut hosts = Vec::from_iter(health.iter().filter_map(HostCondition::of));
+        // A member of release 0.3.0 has no monitor, and UDP may not pass.
+        for HostReport { host, node, .. } in reports {
+            if let Some(node) = node.as_ref().filter(|_| hosts.iter().all(|it| it.node != *host)) {
+                let vitals = Vitals {
+                    disk: node.disk,
+                    node: Some(node.vitals.clone()),
+                    ..Vitals::default()
+                };
+                hosts.extend(HostCondition::of(&judge_alone(host, vitals)));
+            }
+        }
+        hosts
+    }
+
+    /// `None`: it is not heard.
+    fn of(health: &HostHealth) -> Option<HostCondition> {
         let mut slow = HostVerdict::of(health).ailments;
         slow.retain(|it| !matches!(it.part, Part::Clock | Part::Address)); // release 0.3.0 cannot read these
         Some(HostCondition {

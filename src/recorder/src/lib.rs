@@ -14,5 +14,6 @@ mod shared;
 pub mod site;
 pub mod survey;
 pub mod time;
+mod view;
 
 pub use service::{RecorderError, run, run_on_thread};

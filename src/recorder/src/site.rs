@@ -7,7 +7,7 @@ use quorate_guest::settings::{Config, ConfigError, Store, Witness};
 use quorate_host::recorder::Directory;
 use quorate_membership::Host;
 use quorate_protocol::log::LogError;
-use quorate_store::etcd::status::present_url;
+use quorate_store::etcd::reports::present_url;
 use quorate_store::etcd::url::Member;
 use quorate_store::recorders::Hosts;
 

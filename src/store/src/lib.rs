@@ -68,6 +68,8 @@ pub use retention::Retention;
 pub use schema::{Migrated, SCHEMA_VERSION};
 pub use sqlite::Sqlite;
 pub use survey::survey;
+#[doc(hidden)]
+pub use survey::survey_without_hosts;
 
 use quorate_protocol::log::LogError;
 use quorate_protocol::log::rows::{before_hole, check_size, no_genesis};

@@ -1,19 +1,21 @@
-//! A recorder's connections: to the other recorders, through their members or nodes, and to the members themselves.
+//! The connections of a recorder or a command to all hosts: to the recorders, through their members or nodes, and to the members themselves.
 
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_membership::health::HostHealth;
+use quorate_membership::survey::Survey;
 use quorate_protocol::log::LogError;
 use tokio::time::timeout;
 
 use crate::copies::{self, Holders};
 use crate::etcd::client::Client;
-use crate::etcd::status::{WholeMember, ask_all};
+use crate::etcd::reports::{Paths, survey};
+use crate::etcd::service;
 use crate::etcd::url::Url;
-use crate::etcd::{health, service};
 use crate::rpc::channel::{Channel, framed_parts};
 use crate::rpc::{OTHER_VERSION, Refusal, encode, is_too_old};
+
+const PAUSES_WITHIN: Duration = Duration::from_secs(1);
 
 /// All hosts of a machine.
 pub struct Hosts {
@@ -70,11 +72,24 @@ impl Hosts {
         }
     }
 
-    /// What the members say, if there are any.
-    pub async fn members(&self, machine: &str) -> (Vec<WholeMember>, Vec<HostHealth>) {
+    /// The survey of what the members say now, if there are any.
+    pub async fn survey(&self, machine: &str, paths: Paths) -> Option<Survey> {
         match &self.way {
-            Way::Members(client) => tokio::join!(ask_all(client, machine), health::nearest(client)),
-            Way::Nodes(_) => Default::default(),
+            Way::Members(client) => Some(survey(client, machine, paths).await),
+            Way::Nodes(_) => None,
         }
+    }
+
+    /// Lets the member with this `name` stand still for one outage of a drill, if there is one. After a survey, that needs no new connection.
+    ///
+    /// # Errors
+    /// Why it may not have done so.
+    pub async fn pause(&self, name: &str) -> Result<(), String> {
+        let Way::Members(client) = &self.way else { return Ok(()) };
+        let Some(member) = client.url().position(name) else {
+            return Ok(());
+        };
+        let answer = service::request(client, member, &service::Request::Pause, PAUSES_WITHIN).await;
+        answer.map_err(|refusal| refusal.to_string())
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_host::writes::{REMEDY, Rate};
 use quorate_protocol::log::{Entry, Index, Log, LogError, Row};
 
-use crate::etcd::status;
+use crate::etcd::{findings, reports};
 use crate::finding::{Finding, Verdict, megabytes};
 use crate::{AnyLog, Missing, Store, postgres};
 
@@ -21,17 +21,26 @@ const CHECKPOINT_AGE_S_MAX: u64 = 7200;
 /// # Errors
 /// No host of the database lets us in.
 pub async fn survey(url: &str, machine: &str, time_limit: Duration) -> Result<Vec<Finding>, LogError> {
+    let mut found = Vec::new();
+    if url.starts_with(crate::etcd::url::SCHEME) {
+        let hosts = reports::of_members(url, machine).await?;
+        found = findings::of_survey(&hosts, machine);
+        if hosts.spare_votes() < 0 {
+            return Ok(found);
+        }
+    }
+    Ok([found, survey_without_hosts(url, machine, time_limit).await?].concat())
+}
+
+/// The same without the members of the built-in store.
+///
+/// # Errors
+/// See [`survey`].
+#[doc(hidden)]
+pub async fn survey_without_hosts(url: &str, machine: &str, time_limit: Duration) -> Result<Vec<Finding>, LogError> {
     let mut findings = match url.split_once(':') {
         Some(("postgresql" | "postgres", _)) => postgres::survey(url, time_limit).await?,
-        Some(("etcd", _)) => {
-            let (members, health) = tokio::join!(status::whole_members(url, machine), crate::etcd::health::hosts(url));
-            let members = members?;
-            let findings = status::whole_findings(&members, &health, machine);
-            if crate::etcd::standing::spare_votes(&members) < 0 {
-                return Ok(findings);
-            }
-            findings
-        }
+        Some(("etcd", _)) => Vec::new(),
         Some((scheme, _)) if scheme != "sqlite" && scheme != "memory" => {
             return crate::open(url, machine, time_limit, Missing::Refuse)
                 .await

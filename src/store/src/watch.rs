@@ -36,7 +36,8 @@ const READ_BYTES: usize = 4096;
 const READ_AT_ONCE: usize = 1024;
 /// What UDP carries in Ethernet's longest packet of IPv4 and of IPv6, and in a jumbo frame.
 const LARGE_BYTES: [usize; 2] = [1472, 1452];
-const LARGE_BYTES_MAX: usize = 9200;
+/// The longest packet that proves a path.
+pub const LARGE_BYTES_MAX: usize = 9200;
 /// A node gets the verdict at least so often.
 const TELL_EVERY: Duration = Duration::from_millis(500);
 /// With so many, nobody fetches them any more.

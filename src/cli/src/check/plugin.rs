@@ -20,7 +20,11 @@ pub(super) fn judge(machine: &str, mut findings: Vec<Finding>, tolerance: Option
             0 => Verdict::Look,
             1.. => Verdict::Good,
         };
-        findings.retain(|it| it.found != *summary);
+        // The line with the verdict is not good while a path is unknown.
+        let own = findings.extract_if(.., |it| it.found == *summary).next();
+        let verdict = own
+            .filter(|_| verdict == Verdict::Good)
+            .map_or(verdict, |it| it.verdict);
         findings.insert(0, Finding::new(machine, summary.clone(), verdict, ""));
     }
     let rank_and_code = |it: &Finding| match it.verdict {

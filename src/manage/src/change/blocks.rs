@@ -1,7 +1,7 @@
 //! What a change of the settings has to mind that says where the blocks of checkpoints are.
 
 use quorate_guest::settings::{Checkpoints, Config, Difference, Store};
-use quorate_store::etcd::status;
+use quorate_store::etcd::reports;
 
 use crate::waiting::runtime;
 use crate::{Exit, Failure};
@@ -12,7 +12,7 @@ pub(super) fn check(config: &Config, wanted: &Checkpoints, changes: &[Difference
     let cluster = &config.cluster;
     match cluster.store {
         Store::Etcd(_) if wanted.sql_blocks == Some(false) && !cluster.keeps_blocks_on_nodes() => {
-            let [outdated, silent] = runtime()?.block_on(status::outdated(&cluster.store.url(), &cluster.machine))?;
+            let [outdated, silent] = runtime()?.block_on(reports::outdated(&cluster.store.url(), &cluster.machine))?;
             let (what, fix) = match (outdated.join(", "), silent.join(", ")) {
                 (outdated, _) if !outdated.is_empty() => (
                     format!("sql_blocks = false needs newer members than those on {outdated}"),

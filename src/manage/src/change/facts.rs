@@ -1,40 +1,29 @@
 //! Gathers the facts on which [`quorate_membership::change`] decides, and explains its refusals.
 
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use quorate_guest::settings::{Cluster, ClusterNode, Store};
 use quorate_membership::Host;
 use quorate_membership::change::{Facts, Node, Refusal};
+use quorate_membership::survey::Survey;
 use quorate_node::admin::Client;
 use quorate_node::admin::Status;
-use quorate_store::etcd::standing::{standings, voters};
-use quorate_store::etcd::status::{self, MemberState, WholeMember};
-use quorate_store::etcd::url::SCHEME;
 
 use super::Change;
 use super::minority;
-use crate::waiting::{poll, runtime};
-use crate::{Exit, Failure};
+use crate::{Exit, Failure, survey};
 
-/// A member that knows no leader gets this time to find one, so that an election refuses no command.
-const ELECTED_WITHIN: Duration = Duration::from_secs(3);
-
-/// What the members say. On a host they are asked now, which also works after its own node has left. It is empty with another store.
-fn members(change: &Change<'_>) -> Result<Vec<WholeMember>, Failure> {
+/// What the members say. On a host they are asked now, which also works after its own node has left. It has none with another store.
+fn members(change: &Change<'_>) -> Result<Option<Survey>, Failure> {
     if let Some(cluster) = change.host.as_ref().map(|host| &host.config.cluster) {
         let Store::Etcd(url) = &cluster.store else {
-            return Ok(Vec::new());
+            return Ok(None);
         };
-        let (runtime, url) = (runtime()?, url.to_string());
-        let ask = || runtime.block_on(status::whole_members(&url, &cluster.machine));
-        let elects = |it: &WholeMember| it.state == MemberState::NoQuorum && it.fault.is_none();
-        let settled = || ask().map(|all| (!all.iter().any(elects)).then_some(all)).transpose();
-        return Ok(poll(ELECTED_WITHIN, settled).unwrap_or_else(ask)?);
+        return survey::of_settled_members(url, &cluster.machine).map(Some);
     }
     let heard = || match Client::connect(&change.socket).and_then(Client::whole_status) {
-        Ok(status) if status.store.starts_with(SCHEME) && status.members.is_empty() => None,
-        status => Some(status.map_or(Vec::new(), |status| status.members)),
+        Ok(status) => status.survey().map(Some),
+        Err(_) => Some(None),
     };
     change.wait("waiting for the store's members", heard)
 }
@@ -47,7 +36,11 @@ pub(super) fn witnesses(change: &Change<'_>) -> Vec<Host> {
 
 /// `status`: of the node that the command talks to, if that still runs.
 pub(super) fn gather(change: &Change<'_>, status: Option<&Status>) -> Result<Facts, Failure> {
-    let (cluster, members) = (change.present.cluster()?, members(change)?);
+    let (cluster, survey) = (change.present.cluster()?, members(change)?);
+    let (members, voters) = (
+        || survey.iter().flat_map(Survey::members),
+        || survey.iter().flat_map(Survey::voters),
+    );
     let node = |node: &ClusterNode| {
         let mut all = status.iter().flat_map(|status| &status.nodes);
         let (seen, address) = (all.find(|it| it.node == node.name), node.member().address.to_string());
@@ -55,19 +48,19 @@ pub(super) fn gather(change: &Change<'_>, status: Option<&Status>) -> Result<Fac
             name: node.name.clone(),
             address: node.peer,
             is_removed: node.removed,
-            follows: seen.is_some_and(|it| super::follows(it.state)),
+            follows: seen.is_some_and(|it| it.state.follows()),
             has_run: seen.is_some_and(|it| it.version.is_some()),
-            has_member: members.iter().any(|it| it.member == node.name),
-            votes: voters(&members).iter().any(|it| *it == node.name || *it == address),
+            has_member: members().any(|(name, _)| name == node.name),
+            votes: voters().any(|it| *it == node.name || *it == address),
         }
     };
-    let unplaced = members.iter().filter(|it| it.is_witness && change.host.is_none());
-    let unplaced = unplaced.map(|it| (it.member.clone(), SocketAddr::from(([0; 4], 0))));
+    let unplaced = members().filter(|(_, member)| member.is_witness && change.host.is_none());
+    let unplaced = unplaced.map(|(name, _)| (name.to_owned(), SocketAddr::from(([0; 4], 0))));
     Ok(Facts {
         nodes: cluster.nodes.iter().map(node).collect(),
         witnesses: unplaced.chain(witnesses(change)).collect(),
         shares_witnesses: cluster.listed_witnesses.is_some(),
-        hosts: standings(&members, &[]),
+        hosts: survey.as_ref().map_or(Vec::new(), Survey::of_store),
         own: change.host.as_ref().map(|host| host.config.node.clone()),
         filed: change.host.as_ref().and_then(|host| minority::filed(&host.file)),
     })

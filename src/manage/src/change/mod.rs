@@ -5,6 +5,7 @@ pub mod cdrom;
 mod facts;
 pub mod files;
 mod guest;
+mod majority;
 mod minority;
 pub mod nodes;
 pub mod readdress;
@@ -17,7 +18,7 @@ use std::time::{Duration, Instant};
 use quorate_guest::settings::APPROVAL;
 use quorate_guest::settings::{Cluster, Config, Difference, Files, ROOT_PUB, Revised, SharedSettings};
 use quorate_node::admin::{
-    self, AdminError, Client, NodeState, Process, ProposalStatus, SettingsStatus, Status, TriedStatus,
+    self, AdminError, Client, Process, ProposalStatus, SettingsStatus, Status, TriedStatus,
 };
 use quorate_protocol::log::{Act, EncodedDeviceConfig, Finding, Index, Proposal, Step};
 use serde::Serialize;
@@ -440,7 +441,7 @@ impl<'a> Change<'a> {
         let (before, begun, mut has_begun) = (status.committed, Instant::now(), false);
         self.order(Step::Propose(Box::new(proposal)))?;
         if !most_follow(&status) {
-            let away = status.nodes.iter().filter(|it| !follows(it.state));
+            let away = status.nodes.iter().filter(|it| !it.state.follows());
             let away = Vec::from_iter(away.map(|it| format!("{} is {}", it.node, it.state)));
             note(format!(
                 "warning: this may have to wait for more nodes: {}",
@@ -452,7 +453,7 @@ impl<'a> Change<'a> {
                 Ok(status) => status,
                 Err(error) => return self.if_removed(&error).map(Err),
             };
-            let is_following = |name: &str| status.nodes.iter().any(|it| it.node == name && follows(it.state));
+            let is_following = |name: &str| status.nodes.iter().any(|it| it.node == name && it.state.follows());
             let is_open = |node: &TriedStatus| {
                 (node.is_ready || is_following(&node.node)) && node.finding.is_none_or(|it| it == Finding::Behind)
             };
@@ -550,12 +551,7 @@ pub fn show(changes: &[Difference]) -> String {
     text
 }
 
-/// Whether a node in this state checks proposals.
-fn follows(state: NodeState) -> bool {
-    matches!(state, NodeState::Ready | NodeState::Draining | NodeState::EdgeUnfit)
-}
-
-/// Whether enough nodes do so for a change.
+/// Whether enough nodes check proposals for a change.
 fn most_follow(status: &Status) -> bool {
-    2 * status.nodes.iter().filter(|node| follows(node.state)).count() > status.nodes.len()
+    2 * status.nodes.iter().filter(|node| node.state.follows()).count() > status.nodes.len()
 }

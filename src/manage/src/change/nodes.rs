@@ -12,12 +12,12 @@ use quorate_node::admin;
 use quorate_protocol::log::NodeId;
 use quorate_protocol::log::signing::PublicKey;
 use quorate_recorder::site::Site;
-use quorate_store::etcd::status;
+use quorate_store::etcd::reports;
 use quorate_store::etcd::url::Member;
 use toml::{Table, Value};
 
 use super::{Change, ChangeOptions, Changed};
-use super::{facts, minority};
+use super::{facts, majority, minority};
 use crate::init::{self, built_in};
 use crate::install::{self, Invitation, Invited, Secret, at};
 use crate::operator::OperatorKey;
@@ -64,7 +64,12 @@ fn carry_out(change: &mut Change<'_>, mut command: Command, key: Option<PublicKe
         Wish::Add(peer) | Wish::AddWitness(peer) | Wish::Replace(peer) => peer,
         Wish::Remove => SocketAddr::from(([0; 4], 0)),
     };
-    let (mut facts, mut is_removed) = (facts::gather(change, Some(&change.status()?))?, false);
+    let status = match command.wish {
+        Wish::Replace(_) => majority::known(|| change.status().ok(), |_| false)?,
+        _ => None,
+    };
+    let status = status.map_or_else(|| change.status(), Ok)?;
+    let (mut facts, mut is_removed) = (facts::gather(change, Some(&status))?, false);
     let mut next = command.next(&facts);
     loop {
         let (cluster, settings) = (change.present.cluster()?, change.present.clone());
@@ -135,7 +140,7 @@ fn wait_until_announced(change: &Change<'_>, witness: &Member) -> Result<(), Fai
         return Ok(());
     };
     change.wait("waiting for the store's members", || {
-        let roster = runtime.block_on(status::roster(url, &cluster.machine)).ok()??;
+        let roster = runtime.block_on(reports::roster(url, &cluster.machine)).ok()??;
         roster.members.iter().any(|it| it.1 == witness.address).then_some(())
     })
 }
@@ -426,7 +431,7 @@ fn add_key(
     id: NodeId,
     key: PublicKey,
 ) -> Result<String, Failure> {
-    let status = admin::client::status(&config.admin.socket).ok();
+    let status = majority::known(|| admin::client::status(&config.admin.socket).ok(), |_| false)?;
     let most_listen = || 2 * listening(config).count() > config.cluster.current_nodes().count();
     if status.is_none() && config.settings_from_log && most_listen() {
         let why = "this host's node does not answer, so the others would not learn the new key";

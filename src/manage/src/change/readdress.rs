@@ -6,26 +6,29 @@ use std::time::Duration;
 use quorate_guest::settings::{Store, read_table, spelling};
 use quorate_membership::Host;
 use quorate_membership::readdress::{Action, Facts, Refusal, plan};
+use quorate_membership::survey::Survey;
 use quorate_node::admin;
+use quorate_node::admin::waits::waits_for;
 use quorate_protocol::log::LogError;
 use quorate_recorder::site::Site;
-use quorate_store::etcd::standing::standings;
-use quorate_store::etcd::status::{self, WholeMember};
-use quorate_store::etcd::url::Member;
+use quorate_store::etcd::url::{Member, Url};
 use quorate_store::{Etcd, Missing};
 use toml::Table;
 
-use super::minority;
 use super::{Change, ChangeOptions};
+use super::{majority, minority};
 use crate::neighbours::{self, Claims};
 use crate::operator::OperatorKey;
 use crate::report::step;
 use crate::services::{self, MEMBER, NODE, RECORDER};
-use crate::waiting::runtime;
-use crate::{Exit, Failure, wait};
+use crate::waiting::{poll, runtime};
+use crate::{Exit, Failure, survey, wait};
 
 /// A member that has just been restarted finds its quorum in twice this time.
 const ANSWER_WITHIN: Duration = Duration::from_secs(4);
+
+/// A node that has just ended its main loop, for a cutover or a reload, answers again by then.
+const RETURNS_WITHIN: Duration = Duration::from_secs(10);
 
 /// `file`: the settings of this host's node or witness.
 pub fn readdress(file: &Path, hosts: &[String], operator: &OperatorKey) -> Result<(), Failure> {
@@ -61,11 +64,7 @@ pub fn readdress(file: &Path, hosts: &[String], operator: &OperatorKey) -> Resul
                 }
                 site = Site::load(file)?;
             }
-            Action::RestartMember
-                if members(&site)?
-                    .iter()
-                    .any(|it| it.member == site.host && !it.state.is_up()) =>
-            {
+            Action::RestartMember if is_down(members(&site, survey::of_members)?.as_ref(), &site.host) => {
                 services::restart(&site, &[MEMBER, RECORDER])?;
             }
             Action::RestartNode if site.node.is_some() => services::restart(&site, &[NODE])?,
@@ -76,26 +75,27 @@ pub fn readdress(file: &Path, hosts: &[String], operator: &OperatorKey) -> Resul
 }
 
 fn gather(site: &Site, moving: Vec<String>) -> Result<Facts, Failure> {
-    let members = members(site)?;
-    let status = site
-        .node
-        .as_ref()
-        .and_then(|it| admin::client::status(&it.admin.socket).ok());
+    let survey = members(site, survey::of_settled_members)?;
     // A node that has just lost its address still counts as ready.
-    let is_gone =
-        |name: &String| moving.contains(name) && members.iter().any(|it| it.member == *name && !it.state.is_up());
+    let is_gone = |name: &str| moving.iter().any(|it| it == name) && is_down(survey.as_ref(), name);
+    let ask = || {
+        let socket = &site.node.as_ref()?.admin.socket;
+        let answer = || admin::client::status(socket).ok();
+        let is_awaited = || waits_for(socket).is_some() && !is_down(survey.as_ref(), &site.host);
+        poll(RETURNS_WITHIN, || {
+            answer().map(Some).or_else(|| (!is_awaited()).then_some(None))
+        })?
+    };
+    let status = majority::known(ask, is_gone)?;
     let has_majority = status.is_some_and(|it| {
-        let following = it
-            .nodes
-            .iter()
-            .filter(|it| super::follows(it.state) && !is_gone(&it.node));
+        let following = it.nodes.iter().filter(|it| it.state.follows() && !is_gone(&it.node));
         it.readiness.votes() && !is_gone(&site.host) && 2 * following.count() > it.nodes.len()
     });
     Ok(Facts {
         own: site.host.clone(),
         moving,
         has_majority,
-        hosts: standings(&members, &[]),
+        hosts: survey.as_ref().map_or(Vec::new(), Survey::of_store),
     })
 }
 
@@ -139,11 +139,17 @@ fn written(site: &Site, moves: &[Host]) -> Result<(PathBuf, Table), Failure> {
     Ok((site.file.clone(), table))
 }
 
-fn members(site: &Site) -> Result<Vec<WholeMember>, Failure> {
-    let Store::Etcd(url) = &site.store else {
-        return Ok(Vec::new());
-    };
-    Ok(runtime()?.block_on(status::whole_members(&url.to_string(), &site.machine))?)
+/// `None`: the machine has another store.
+fn members(site: &Site, ask: fn(&Url, &str) -> Result<Survey, Failure>) -> Result<Option<Survey>, Failure> {
+    let Store::Etcd(url) = &site.store else { return Ok(None) };
+    ask(url, &site.machine).map(Some)
+}
+
+/// Whether the host called `name` has a member that does not work.
+fn is_down(survey: Option<&Survey>, name: &str) -> bool {
+    survey
+        .and_then(|survey| survey.member(name))
+        .is_some_and(|member| !member.state.is_up())
 }
 
 fn change_settings(site: &Site, moves: &[Host], operator: &OperatorKey) -> Result<(), Failure> {

@@ -9,7 +9,7 @@ use quorate_guest::settings::{Config, Witness};
 use quorate_membership::change::NODE_MEMBERS_MAX;
 use quorate_recorder::site::Site;
 use quorate_store::etcd::files::{self, FetchError};
-use quorate_store::etcd::status::survey;
+use quorate_store::etcd::reports::ranks_at;
 use quorate_store::etcd::url::{Member, Url};
 use quorate_store::keys::former_file;
 use quorate_store::member::{archive_file, version};
@@ -70,7 +70,7 @@ pub(crate) fn check_version(url: &Url, name: &str, machine: &str) -> Result<(), 
     let Some(own) = url.position(name).map(|_| version()).transpose()?.flatten() else {
         return Ok(());
     };
-    let reports = runtime()?.block_on(survey(&url.to_string(), machine))?;
+    let reports = runtime()?.block_on(ranks_at(&url.to_string(), machine))?;
     let fits = own.fits(reports.iter().filter(|it| it.is_up).filter_map(|it| it.version));
     let fix = "then run this command again; store.md says which versions work together";
     fits.map_err(|misfit| Failure::new(Exit::Config, misfit.to_string(), fix))

@@ -5,10 +5,14 @@
 use std::time::{Duration, Instant};
 
 use quorate_guest::recovery::Standing;
+use quorate_guest::recovery::restore::RestoreError;
+use quorate_guest::recovery::salvage::salvage_disks;
 use quorate_guest::settings::Store;
-use quorate_membership::recovery::{Action, Command, Refusal, may_begin};
-use quorate_store::etcd::standing::has_archive;
-use quorate_store::etcd::status;
+use quorate_membership::recovery::{Action, Command, Refusal, may_begin, unknown_quorum};
+use quorate_membership::report::MemberState;
+use quorate_protocol::log::{Entry, LogError};
+use quorate_store::etcd::remains::Disks;
+use quorate_store::etcd::reports;
 use quorate_store::etcd::url::Url;
 use quorate_store::member::{archive_url, found_file, order_recovery};
 use quorate_store::{self as store, AnyLog, Missing, Store as _};
@@ -34,13 +38,15 @@ impl Own<'_> {
     pub(super) async fn if_store_is_lost(&self, answers: bool, has_gap: bool) -> Result<Option<Command>, Failure> {
         let (machine, name) = (&self.config.cluster.machine, &self.config.node);
         let Some(url) = self.built_in() else { return Ok(None) };
-        let (members, reports) = tokio::try_join!(
-            status::whole_members(&self.url, machine),
-            status::survey(&self.url, machine)
+        let (survey, reports) = tokio::try_join!(
+            reports::of_members(&self.url, machine),
+            reports::ranks_at(&self.url, machine)
         )?;
-        let has_faults = members.iter().any(|it| it.state.is_up() && it.fault.is_some());
+        let has_faults = survey
+            .members()
+            .any(|(_, member)| member.state.is_up() && member.fault.is_some());
         let is_useless =
-            !self.serves && (has_gap || !has_archive(&members) || self.arguments.replace && (!answers || has_faults));
+            !self.serves && (has_gap || !survey.has_archive() || self.arguments.replace && (!answers || has_faults));
         let own = url
             .position(name)
             .map_or(self.config.listen, |at| url.members[at].address);
@@ -76,9 +82,17 @@ impl Own<'_> {
             self.salvage(&archive).await?;
         }
         let archive = self.usable(&url).await;
+        let end = match &archive {
+            Some((_, Standing::Older(end))) => Some(&**end),
+            _ => None,
+        };
+        let own = Own {
+            unknown_quorum: self.read_disks(end).await?,
+            ..self.clone()
+        };
         let warning =
             "the store has no quorum, so this would begin a new one: switch off the hosts that are only cut off";
-        self.judge(archive.as_ref().map(|(log, standing)| (log, standing)))
+        own.judge(archive.as_ref().map(|(log, standing)| (log, standing)))
             .await
             .inspect_err(|_| note(warning))?;
         drop(archive);
@@ -86,12 +100,12 @@ impl Own<'_> {
         let unwritable = |error| Failure::of_file(&error, format!("{}: {error}", file.display()));
         let filled = loop {
             let has_order = file.exists();
-            let reports = status::survey(&self.url, machine).await?;
+            let reports = reports::ranks_at(&self.url, machine).await?;
             match command.next(begun.elapsed(), &reports, has_order) {
                 Err(refusal) => return Err(explain(refusal, machine)),
                 Ok(Action::Order) => order_recovery(state_dir, machine).map_err(unwritable)?,
                 Ok(Action::Wait) => tokio::time::sleep(LOOK_EVERY).await,
-                Ok(Action::Fill) => break self.fill().await,
+                Ok(Action::Fill) => break own.fill().await,
                 Ok(Action::GiveUp) => {
                     let fix = format!("`journalctl -u quorate-store@{machine}` says why; then run the command again");
                     break Err(Failure::new(
@@ -105,6 +119,27 @@ impl Own<'_> {
         let recovered = filled.map_err(|failure| failure.after("the recovery is not complete"))?;
         note("the store is on this host alone now; if the other hosts are only cut off, switch them off");
         Ok(recovered)
+    }
+
+    /// Saves the entries that the disks of the answering members have beyond this node's copy, or beyond the `end` of its archive. Returns
+    /// the other hosts if they could have formed a quorum.
+    async fn read_disks(&self, end: Option<&Entry>) -> Result<Option<Vec<String>>, Failure> {
+        let (machine, own) = (&self.config.cluster.machine, &self.config.node);
+        let survey = reports::of_members(&self.url, machine).await?;
+        let answers = |state| !matches!(state, MemberState::Unreachable | MemberState::NotJoined);
+        let answering = survey.members().filter(|(_, member)| answers(member.state));
+        let disks = Disks::of(&self.url, machine, &Vec::from_iter(answering.map(|(name, _)| name)))?;
+        let unread = |error: LogError| {
+            let fix = format!("run `systemctl restart quorate-store@{machine}` there, and then this command again");
+            Failure::unchanged(Exit::Temporary, error.to_string(), fix)
+        };
+        let with_etcd = disks.with_etcd().await.map_err(unread)?;
+        let keys = self.config.cluster.public_keys()?;
+        match salvage_disks(&disks, &self.directory, (&self.genesis, &keys), end).await {
+            Err(RestoreError::Log(error)) => Err(unread(error)),
+            Err(RestoreError::Damaged(error)) => Err(crate::install::at(self.directory.path())(error).into()),
+            saved => Ok(saved.map(|()| unknown_quorum(&survey, own, &with_etcd))?),
+        }
     }
 
     /// Writes what the member's new store lacks.

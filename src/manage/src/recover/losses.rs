@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use quorate_guest::recovery::{self, restore::Plan};
+use quorate_guest::settings::Store;
 use quorate_node::admin::{self, PeerStatus};
 
 use super::Own;
@@ -30,6 +31,14 @@ impl Own<'_> {
                     .to_owned(),
             );
         }
+        losses.extend(self.unknown_quorum.iter().map(|hosts| {
+            format!(
+                "{} have a quorum without this host, and their entries cannot be read: they may have answered clients for any time",
+                hosts.join(" and ")
+            )
+        }));
+        // Beside a database, one node is enough to go on at any time. With --replace, the operator says that this one has stopped last.
+        let may_any_serve = !matches!(self.config.cluster.store, Store::Etcd(_)) && !self.arguments.replace;
         let heard = self.heard();
         for (id, node) in self.config.cluster.current_nodes() {
             let (name, served) = (&node.name, plan.ready.as_ref().is_none_or(|ready| ready.contains(&id)));
@@ -39,7 +48,7 @@ impl Own<'_> {
                         "node {name} has executed entry {known}, but its copy lacks that entry"
                     ));
                 }
-                None if served && id != self.config.me => {
+                None if (served || may_any_serve) && id != self.config.me => {
                     losses.push(format!(
                         "node {name} may have executed later entries, and this node cannot reach it"
                     ));
@@ -79,6 +88,10 @@ impl Own<'_> {
         let fix = match (self.arguments.from_database, hears_all) {
             _ if self.remains.is_some() => {
                 "start the other hosts, or try `quorate backup mend`; if neither helps, add --accept-data-loss"
+            }
+            _ if self.unknown_quorum.is_some() => {
+                "start these hosts, or reconnect this one to them. Only if they are lost for good, make sure that they are off, and add \
+                 --accept-data-loss"
             }
             (true, _) => "add --accept-data-loss; or omit --from-database to keep the nodes' state",
             (false, true) => "run the command on the other hosts; if none of them loses less, add --accept-data-loss",

@@ -4,9 +4,10 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use quorate_history::Text;
+use quorate_membership::report::MemberState;
 use quorate_node::admin::{self, waits::waits_for};
 use quorate_recorder::site::Site;
-use quorate_store::etcd::status::{MemberState, whole_members};
+use quorate_store::etcd::reports;
 
 use super::{MEMBER, RESTARTS_MAX, Service, property};
 use crate::report::progress;
@@ -90,10 +91,8 @@ fn silence(site: &Site, service: Service) -> Result<Option<Silence>, Failure> {
             .is_err()
             .then(|| Silence::Waits(awaited())));
     }
-    let members = runtime()?.block_on(whole_members(&site.store.url(), &site.machine))?;
-    let own = members
-        .into_iter()
-        .find(|it| it.member == site.host && !it.state.is_up());
+    let survey = runtime()?.block_on(reports::of_members(&site.store.url(), &site.machine))?;
+    let own = survey.member(&site.host).filter(|member| !member.state.is_up());
     Ok(own.map(|it| match (it.state, it.fault.clone()) {
         (MemberState::Failed, Some(fault)) => Silence::EtcdFails(fault),
         (state, fault) => Silence::Waits(fault.unwrap_or_else(|| {

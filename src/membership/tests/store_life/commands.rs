@@ -4,6 +4,8 @@ use std::net::SocketAddr;
 
 use quorate_membership::change::{self, Action, Facts, Node, Wish};
 use quorate_membership::quorum::next_to_leave;
+use quorate_membership::report::{HostReport, Listener, MemberReport, MemberState, NodeReport, NodeState, Path};
+use quorate_membership::survey::{StoreKind, Survey};
 use quorate_membership::tolerance::Standing;
 use quorate_membership::{Host, Order, Roster, Stage, recovery};
 
@@ -115,9 +117,64 @@ impl World {
                     .filter(|other| self.etcds.servers[*other].is_full && self.flaw != Some(Flaw::CountsAnswers))
                     .map(|_| "full".to_owned()),
                 name,
+                ..Standing::default()
             }
         };
         hosts.into_iter().map(standing).collect()
+    }
+
+    /// The survey on this host. A host that answers is reached on all ports.
+    pub fn survey_at(&self, at: usize) -> Survey {
+        let (members, standings) = (&self.hosts[at].disk.settings.members, self.standings(at));
+        let path = |to: &String, listener| Path {
+            to: to.clone(),
+            listener,
+            port: 0,
+            obstacle: None,
+        };
+        let paths = members
+            .iter()
+            .flat_map(|host| Listener::ALL.map(|listener| path(&host.0, listener)));
+        let voters = standings
+            .iter()
+            .filter(|it| it.vote.is_some())
+            .map(|it| it.name.clone());
+        let member = |address| {
+            let other = self.reach(at, address)?;
+            let (member, is_blind) = (
+                self.hosts[other].member.as_ref()?,
+                self.flaw == Some(Flaw::CountsAnswers),
+            );
+            Some(MemberReport {
+                state: match member.report.is_up || is_blind {
+                    true => MemberState::Follower,
+                    false if self.etcds.running(other).is_none() || self.etcds.is_learner(other) => {
+                        MemberState::Joining
+                    }
+                    false => MemberState::NoQuorum,
+                },
+                is_witness: self.hosts[other].is_witness,
+                rank: member.report.rank,
+                roster: member.controller.roster().clone(),
+                voters: voters.clone().collect(),
+                fault: (self.etcds.servers[other].is_full && !is_blind).then(|| "full".to_owned()),
+                paths: Some(paths.clone().collect()),
+                ..MemberReport::default()
+            })
+        };
+        let state = |it: &Standing| {
+            let state = it.node.clone()?.map_or(NodeState::Lost, |()| NodeState::Ready);
+            Some((it.name.clone(), state))
+        };
+        let report = |(name, address): &Host| HostReport {
+            host: name.clone(),
+            member: Some(member(*address).unwrap_or_default()),
+            node: (*name == self.hosts[at].me.0).then(|| NodeReport {
+                states: standings.iter().filter_map(state).collect(),
+                ..NodeReport::default()
+            }),
+        };
+        Survey::of(StoreKind::BuiltIn, members.iter().map(report).collect(), Vec::new())
     }
 
     /// Whether more than half of the nodes follow the log, without the one that is `leaving`.

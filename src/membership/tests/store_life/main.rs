@@ -35,6 +35,7 @@ fn live(world: &mut World) -> Result<(), Broken> {
             _ => {}
         }
         world.strike();
+        world.check_consent()?;
     }
     world.check_one_store()?;
     world.check_way_back()
@@ -111,6 +112,7 @@ fn each_rule_catches_a_broken_variant() {
         (Flaw::Deletes, Rule::KeepsData),
         (Flaw::NeverDisarms, Rule::WayBack),
         (Flaw::CountsAnswers, Rule::TrueVerdict),
+        (Flaw::AsksNobody, Rule::Consent),
     ] {
         let is_caught = |seed| run(seed, Some(flaw)).0.is_some_and(|broken| broken.rule == rule);
         let first = if flaw == Flaw::ForgetsRemoved { 1791 } else { 0 }; // few orders show it

@@ -1,14 +1,14 @@
-//! The six rules. Two are checked at each step, and the others by trying: on a copy of the world, or at the end of the run.
+//! The seven rules. Two are checked at each step, and the others by trying: on a copy of the world, or at the end of the run.
 
 use std::time::Duration;
 
 use quorate_membership::change::Wish;
-use quorate_membership::tolerance::tolerance;
+use quorate_membership::recovery::unknown_quorum;
 use quorate_membership::{Reason, Step};
 
 use crate::commands::{has_copy, has_node};
 use crate::etcd::Op;
-use crate::world::{Computer, World};
+use crate::world::{Computer, Flaw, World};
 
 /// Rounds in which nobody has anything to do, and which last longer than any timeout of a member.
 const QUIET_ROUNDS: usize = 8;
@@ -29,6 +29,8 @@ pub enum Rule {
     WayBack,
     /// A host that may fail according to the verdict can really fail.
     TrueVerdict,
+    /// A recovery that asks for no consent finds every acknowledged entry on the disks that it reads.
+    Consent,
 }
 
 #[derive(Debug)]
@@ -136,7 +138,7 @@ impl World {
             world.rest()?;
             let Some(at) = world.serving() else { return Ok(()) };
             let settings = world.hosts[at].disk.settings.clone();
-            let may_fail = tolerance(&world.standings(at)).may_fail;
+            let may_fail = world.survey_at(at).tolerance.may_fail;
             for (_, address) in settings.members.iter().filter(|it| may_fail.contains(&it.0)) {
                 world.try_on_copy(|world| {
                     world
@@ -148,6 +150,31 @@ impl World {
             }
             Ok(())
         })
+    }
+
+    /// Of a recovery on each host whose node finds no store.
+    pub fn check_consent(&self) -> Result<(), Broken> {
+        for at in self.all(|host| has_copy(host) && host.member.is_some()) {
+            let disk = |(name, address): &'_ (String, _)| {
+                let other = self
+                    .reach(at, *address)
+                    .filter(|other| self.hosts[*other].member.is_some())?;
+                Some((name.clone(), &self.etcds.servers[other].data.as_ref()?.state.history))
+            };
+            let disks = Vec::from_iter(self.hosts[at].disk.settings.members.iter().filter_map(disk));
+            let names = Vec::from_iter(disks.iter().map(|it| it.0.as_str()));
+            let asks = unknown_quorum(&self.survey_at(at), &self.hosts[at].me.0, &names).is_some();
+            if self.may_lose || self.store_of(at).is_some() || asks && self.flaw != Some(Flaw::AsksNobody) {
+                continue;
+            }
+            let histories = || disks.iter().map(|it| it.1).chain([&self.hosts[at].disk.archive]);
+            let is_found = |(_, id): &(u64, u64)| histories().any(|history| history.entries.contains(id));
+            Rule::Consent.holds(
+                self.acknowledged.iter().all(is_found),
+                "a recovery would take an answer back unasked",
+            )?;
+        }
+        Ok(())
     }
 
     /// Switches on a host that is off, with its disk or an image of it, while the guest runs.
@@ -279,7 +306,7 @@ impl World {
                 _ if self.hosts.iter().any(differs) => self.begin_recovery(at, true),
                 (_, Some(ill)) => self.begin_change(at, &ill.name, Wish::Replace(new)),
                 _ if standings.len() < 3 => self.begin_change(at, &format!("n{}", self.addresses), Wish::Add(new)),
-                _ if tolerance(&standings).spare_hosts > 0 && self.append(at, None) => return Ok(()),
+                _ if self.survey_at(at).tolerance.spare_hosts > 0 && self.append(at, None) => return Ok(()),
                 _ if standings.iter().filter(|it| it.node.is_some()).count() < 2 => {
                     self.begin_change(at, "m", Wish::Add(new))
                 }

@@ -29,6 +29,8 @@ pub enum Flaw {
     NeverDisarms,
     /// The verdict counts members that answer, not those that vote.
     CountsAnswers,
+    /// A recovery asks for no consent, whoever is missing.
+    AsksNobody,
     /// A member takes a bad network for damage.
     BlamesItsData,
 }

@@ -38,13 +38,13 @@ pub use client::{Client, Input, Stream};
 pub use feed::{Feed, Listener, Received};
 pub use memory::{HostStatus, MemoryStatus};
 pub use network::{Direction, FLOWS_PAGE, FlowStatus, Speaking};
-pub use nodes::{
-    CheckpointStatus, CheckpointsStatus, DatabaseStatus, DigestVerdict, EvictedNode, NodeState, NodeStatus,
-};
+pub use nodes::{CheckpointStatus, CheckpointsStatus, DatabaseStatus, DigestVerdict, EvictedNode, NodeStatus};
 pub use protocol::{
     Authority, DigestAt, DiskStatus, EdgeStatus, MoveChecks, NodeRole, PeerStatus, Readmitted, Reply, Request, Service,
     SnapshotStatus, Status, StoppedMachine, WebSite, unword, word,
 };
+#[doc(inline)]
+pub use quorate_membership::report::NodeState;
 pub use server::AdminServer;
 pub use settings::SettingsStatus;
 pub use upgrade::{Process, ProposalStatus, TriedStatus, UpgradeStatus};

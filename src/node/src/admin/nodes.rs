@@ -3,78 +3,10 @@
 
 use std::fmt;
 
-use quorate_protocol::replica::Readiness;
+use quorate_membership::report::NodeState;
 use serde::{Deserialize, Serialize};
 
 use super::NodeRole;
-
-/// How a node is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum NodeState {
-    /// It lets packets out.
-    Ready,
-    /// The log was not confirmed in time.
-    Unconfirmed,
-    /// It is behind.
-    CatchingUp,
-    /// Its uplink or TAP is not fit.
-    EdgeUnfit,
-    /// An operator took it out of service.
-    Draining,
-    /// The log does not list it.
-    Unlisted,
-    /// No majority knows whose state is right.
-    Split,
-    /// It was put out.
-    Evicted,
-    /// The database lacks entries that it or another node has run.
-    DatabaseBehind,
-    /// It is not heard over its link; its heartbeat in the database goes on, or stands still for less than the limit.
-    LostLink,
-    /// It is heard over its link (or nobody says whether it is), and its heartbeat in the database stands still.
-    LostDatabase,
-    /// Neither is heard of.
-    Lost,
-    /// It was never heard of.
-    Unknown,
-}
-
-impl From<Readiness> for NodeState {
-    fn from(readiness: Readiness) -> NodeState {
-        match readiness {
-            Readiness::Ready => NodeState::Ready,
-            Readiness::Unconfirmed => NodeState::Unconfirmed,
-            Readiness::CatchingUp => NodeState::CatchingUp,
-            Readiness::EdgeUnfit => NodeState::EdgeUnfit,
-            Readiness::Draining => NodeState::Draining,
-            Readiness::Unlisted => NodeState::Unlisted,
-            Readiness::Split => NodeState::Split,
-            Readiness::Evicted => NodeState::Evicted,
-            Readiness::DatabaseBehind => NodeState::DatabaseBehind,
-        }
-    }
-}
-
-impl fmt::Display for NodeState {
-    fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
-        to.write_str(match self {
-            NodeState::Ready => "ready",
-            NodeState::Unconfirmed => "not ready: log not confirmed",
-            NodeState::CatchingUp => "not ready: catching up",
-            NodeState::EdgeUnfit => "not ready: uplink or TAP",
-            NodeState::Draining => "drained",
-            NodeState::Unlisted => "not ready: not listed",
-            NodeState::Split => "not ready: diverged, no majority",
-            NodeState::Evicted => "evicted",
-            NodeState::DatabaseBehind => "not ready: the database lacks entries",
-            NodeState::LostLink => "lost (link)",
-            NodeState::LostDatabase => "lost (database)",
-            NodeState::Lost => "lost",
-            NodeState::Unknown => "not seen yet",
-        })
-    }
-}
 
 /// Whether the majority agrees with a node's digests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

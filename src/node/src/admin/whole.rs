@@ -1,16 +1,14 @@
-//! The complete successor of [`Status`], and which hosts may fail according to it.
+//! The complete successor of [`Status`], with the reports of all hosts.
 
-use quorate_guest::settings::Store;
 use quorate_history::graphs::Usage;
 use quorate_membership::health::HostHealth;
-use quorate_membership::tolerance::{Standing, Tolerance, tolerance};
-use quorate_store::etcd::standing::standings;
-use quorate_store::etcd::status::WholeMember;
+use quorate_membership::report::{HostReport, NodeReport, add_node};
+use quorate_membership::survey::{StoreKind, Survey};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::Status;
 use super::probes::PathStatus;
-use super::{NodeState, Status};
 use crate::load::HostCondition;
 
 /// The answer to [`Request::Status`](super::Request::Status).
@@ -23,10 +21,10 @@ pub struct WholeStatus {
     pub paths: Vec<PathStatus>,
     /// What release 0.3.0 knows of the hosts' health.
     pub hosts: Vec<HostCondition>,
-    /// The verdict on all hosts.
+    /// What the monitors have measured.
     pub health: Vec<HostHealth>,
-    /// Of the built-in store.
-    pub members: Vec<WholeMember>,
+    /// What the hosts have said last.
+    pub reports: Vec<HostReport>,
     /// `None`: it runs no guest.
     pub usage: Option<Usage>,
     /// Why not.
@@ -37,12 +35,19 @@ pub struct WholeStatus {
 
 impl From<Status> for WholeStatus {
     fn from(status: Status) -> WholeStatus {
+        let mut reports = Vec::from_iter(status.store_members.iter().map(|member| member.to_report()));
+        let others = status.nodes.iter().map(|node| (node.node.clone(), node.state));
+        let own = NodeReport {
+            states: others.chain([(status.node.clone(), status.readiness.into())]).collect(),
+            ..NodeReport::default()
+        };
+        add_node(&mut reports, &status.node, own);
         WholeStatus {
-            members: status.store_members.iter().map(WholeMember::of_released).collect(),
             status,
             paths: Vec::new(),
             hosts: Vec::new(),
             health: Vec::new(),
+            reports,
             usage: None,
             waits: None,
             addresses: Vec::new(),
@@ -69,7 +74,7 @@ impl WholeStatus {
             paths: part(&answer["paths"]).unwrap_or_default(),
             hosts: part(&answer["hosts"]).unwrap_or_default(),
             health: part(&answer["health"]).unwrap_or_default(),
-            members: part(&answer["members"]).unwrap_or(released.members),
+            reports: part(&answer["reports"]).unwrap_or(released.reports),
             usage: part(&answer["usage"]),
             waits: part(&answer["waits"]),
             addresses: part(&answer["addresses"]).unwrap_or_default(),
@@ -77,50 +82,20 @@ impl WholeStatus {
         })
     }
 
-    /// `None`: no member of the built-in store has answered.
+    /// `None`: the node has not asked the members of the built-in store yet.
     #[must_use]
-    pub fn tolerance(&self) -> Option<Tolerance> {
-        self.members.first().map(|_| tolerance(&self.standings()))
+    pub fn survey(&self) -> Option<Survey> {
+        let store = store_kind(&self.store);
+        let is_known = store != StoreKind::BuiltIn || self.reports.iter().any(|report| report.member.is_some());
+        is_known.then(|| Survey::of(store, self.reports.clone(), self.health.clone()))
     }
+}
 
-    /// The same for any `store`. Of a database it knows only that it answers.
-    #[must_use]
-    pub fn protection(&self, store: &Store) -> Option<Tolerance> {
-        let mut judged = tolerance(&self.standings());
-        match store {
-            Store::Etcd(_) => return self.tolerance(),
-            _ if judged.spare_hosts < 0 => {}
-            Store::Postgresql(_) => judged.summary += "; `quorate db check` judges the database's own hosts",
-            Store::Sqlite(_) => {
-                (judged.spare_hosts, judged.may_fail) = (0, Vec::new());
-                judged.summary = "the log is in one SQLite file: if its host is lost, the machine is lost".to_owned();
-            }
-        }
-        Some(judged)
-    }
-
-    /// What it knows of each host.
-    #[must_use]
-    pub fn standings(&self) -> Vec<Standing> {
-        let mut hosts = standings(&self.members, &self.health);
-        // A node hears of the others sooner than the monitors do.
-        for node in &self.nodes {
-            let at = hosts.iter().position(|host| host.name == node.node).unwrap_or_else(|| {
-                hosts.push(Standing {
-                    name: node.node.clone(),
-                    risk: self
-                        .health
-                        .iter()
-                        .find(|it| it.host == node.node)
-                        .and_then(HostHealth::risk)
-                        .map(ToString::to_string),
-                    ..Standing::default()
-                });
-                hosts.len() - 1
-            });
-            let fault = || format!("its node is {}", node.state);
-            hosts[at].node = Some((node.state == NodeState::Ready).then_some(()).ok_or_else(fault));
-        }
-        hosts
+/// That of the store with this `url`.
+fn store_kind(url: &str) -> StoreKind {
+    match url.split_once(':') {
+        Some(("etcd", _)) => StoreKind::BuiltIn,
+        Some(("sqlite", _)) => StoreKind::File,
+        _ => StoreKind::Database,
     }
 }

@@ -9,7 +9,6 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Unit;
 use quorate_membership::health::{Fitness, HostHealth, Part};
 use quorate_protocol::replica::Readiness;
-use quorate_store::etcd::standing::spare_votes;
 use quorate_store::etcd::status::{MemberState, MemberStatus};
 
 use crate::admin::{DigestVerdict, DiskStatus, NodeRole, NodeState, Service, WholeStatus};
@@ -233,18 +232,21 @@ impl Collected {
         labelled(to, "path_reached", "Whether probes reach a node", reached)
     }
 
-    /// Only the built-in store has these.
+    /// Only the built-in store has those of members.
     fn members(&self, to: &mut DescriptorEncoder) -> fmt::Result {
-        let members = &self.0.members;
-        let Some(tolerance) = self.0.tolerance() else {
+        let members = &self.0.store_members;
+        let Some(survey) = self.0.survey() else {
             return Ok(());
         };
         let help = "How many hosts may fail now, whichever they are; negative while the guest is paused";
-        gauge(to, "spare_hosts", help, None, tolerance.spare_hosts as f64)?;
+        gauge(to, "spare_hosts", help, None, survey.tolerance.spare_hosts as f64)?;
+        if members.is_empty() {
+            return Ok(());
+        }
         let each =
             |value: fn(&MemberStatus) -> f64| members.iter().map(move |it| ([("of", it.member.as_str())], value(it)));
         let help = "How many more members of the store may fail before the guest pauses";
-        gauge(to, "store_spare_members", help, None, spare_votes(members) as f64)?;
+        gauge(to, "store_spare_members", help, None, survey.spare_votes() as f64)?;
         let up = each(|it| (it.state.is_up() && it.fault.is_none()).into());
         labelled(to, "store_member_up", "Whether a member votes, and has no fault", up)?;
         let leads = each(|it| (it.state == MemberState::Leader).into());

@@ -23,7 +23,7 @@ use tokio::time::{sleep, timeout};
 use tracing::{error, info, warn};
 
 use super::crash::CrashWatch;
-use super::overview::{status, whole_status};
+use super::overview::{peers, whole_status};
 use super::{Node, NodeError, Stop, flows, web};
 use crate::admin::drill::{Consent, DrillRequest};
 use crate::admin::probes::Probes;
@@ -400,7 +400,7 @@ pub(super) fn answer<L: Log + Store + Heartbeats>(node: &mut Node<L>, call: Call
         Call::Snapshots(reply) => {
             let is_current = node.replica.readiness().votes() && node.statistics.activity.is_some();
             let all = is_current.then(|| {
-                node.loads
+                node.reporting
                     .snapshot_times
                     .correct(node.statistics.named_snapshots.clone())
             });
@@ -441,7 +441,7 @@ pub(super) fn answer<L: Log + Store + Heartbeats>(node: &mut Node<L>, call: Call
         Call::Checkpoint(false, reply) => drop(reply.send(node.awaits_checkpoint())),
         Call::Drill(request, reply) => node.ask_for_round(request, reply),
         Call::Move(notice, reply) => {
-            let linked = status(node).peers.into_iter().filter(|peer| peer.link_up);
+            let linked = peers(node).into_iter().filter(|peer| peer.link_up);
             let linked: Vec<_> = linked
                 .filter_map(|peer| node.admin.config.cluster.node_id(&peer.node))
                 .collect();

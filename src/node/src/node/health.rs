@@ -172,7 +172,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
                 }
             }
             Happened::Beaten(Ok((took_ns, rows))) => {
-                self.loads.store.end(Duration::from_nanos(took_ns));
+                self.reporting.store.end(Duration::from_nanos(took_ns));
                 self.handle(Event::Wrote(took_ns))?;
                 return self.beaten(rows);
             }
@@ -203,7 +203,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         let log = std::sync::Arc::clone(&self.log);
         let reads = self.health.beats.is_multiple_of(self.health.read_every);
         self.health.beats += 1;
-        self.loads.store.begin();
+        self.reporting.store.begin();
         self.statistics.statements += u64::from(reads);
         self.health.beating = Some(Box::pin(async move {
             let started = clock::mono_ns();

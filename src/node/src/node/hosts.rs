@@ -9,6 +9,7 @@ use futures_util::future::BoxFuture;
 use quorate_guest::settings::Config;
 use quorate_host::clock;
 use quorate_membership::health::{Fitness, HostHealth, NodeVitals, slack};
+use quorate_membership::report::{NodeReport, NodeState};
 use quorate_protocol::log::Log;
 use quorate_protocol::replica::{Fitnesses, Mono, Now};
 use quorate_store::AnyLog;
@@ -46,26 +47,28 @@ impl Hosts {
             logged: BTreeMap::new(),
             logged_at: None,
         };
-        hosts.ask(
-            NodeVitals {
+        let starting = NodeReport {
+            states: [(config.node.clone(), NodeState::CatchingUp)].into(),
+            vitals: NodeVitals {
                 unready: Some("starting".to_owned()),
                 ..NodeVitals::default()
             },
-            Some(Gist::default()),
-        );
+            ..NodeReport::default()
+        };
+        hosts.ask(starting, Some(Gist::default()));
         hosts
     }
 
     /// `known`: of the last answer, if the monitor has given that.
-    fn ask(&mut self, vitals: NodeVitals, known: Option<Gist>) {
+    fn ask(&mut self, report: NodeReport, known: Option<Gist>) {
         let (log, watch, name) = (Arc::clone(&self.log), self.watch.clone(), self.name.clone());
         self.next = Box::pin(async move {
             if known.is_none() {
                 tokio::time::sleep(ASK_EVERY).await;
             }
             match (watch, &*log, known.unwrap_or_default()) {
-                (Some(watch), _, known) => Told::Own(watch.next(Some(vitals), &known).await),
-                (None, AnyLog::Etcd(store), known) => store.next_health(&name, vitals, known).await,
+                (Some(watch), _, known) => Told::Own(watch.next(Some(report.vitals), &known).await),
+                (None, AnyLog::Etcd(store), known) => store.next_health(&name, report, known).await,
                 _ => Told::Nothing,
             }
         });
@@ -115,7 +118,7 @@ impl<L: Log> Node<L> {
         };
         self.gate.set_slack(fitnesses.slack_ns);
         self.replica.note_fitnesses(fitnesses);
-        self.hosts.ask(self.vitals(), known);
+        self.hosts.ask(self.own_report(), known);
     }
 
     pub(super) fn own_health(&self) -> Option<&HostHealth> {

@@ -4,10 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_guest::settings::{Config, ConfigError};
-use quorate_membership::health::{Fitness, HostHealth, elected};
+use quorate_membership::report::HostReport;
 use quorate_protocol::log::Index;
 use quorate_store::AnyLog;
-use quorate_store::etcd::status::{MemberState, WholeMember};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tracing::info;
@@ -21,7 +20,7 @@ const FOLLOW_EVERY: Duration = Duration::from_secs(30);
 
 /// With another store, it has nothing to do. Dropping it ends its tasks.
 pub(super) struct Members {
-    seen: watch::Receiver<Vec<WholeMember>>,
+    seen: watch::Receiver<Vec<HostReport>>,
     asks: watch::Sender<()>,
     leaves: Arc<Notify>,
     _tasks: JoinSet<()>,
@@ -49,7 +48,7 @@ impl Members {
             let AnyLog::Etcd(store) = &*log else { return };
             let ask = async {
                 loop {
-                    tell.send_replace(store.whole_members().await);
+                    tell.send_replace(store.reports().await);
                     let _ = tokio::time::timeout(ASK_EVERY, asked.changed()).await; // either way it is time
                 }
             };
@@ -78,22 +77,9 @@ impl Members {
         }
     }
 
-    /// As of a moment ago. Their answers wait for a lost host, so the monitors know sooner who leads.
-    pub(super) fn status(&self, health: &[HostHealth]) -> Vec<WholeMember> {
-        let mut members = self.seen.borrow().clone();
-        let Some(leader) = elected(health) else { return members };
-        for WholeMember { status, .. } in members.iter_mut().filter(|it| it.state.is_up()) {
-            let host = health.iter().find(|it| it.host == status.member);
-            status.state = match status.state {
-                _ if status.member == leader.host => MemberState::Leader,
-                MemberState::Leader if host.is_some_and(|it| it.fitness == Fitness::Silent) => MemberState::Unreachable,
-                MemberState::Leader if host.iter().flat_map(|it| &it.vitals).any(|it| it.voter.is_none()) => {
-                    MemberState::Failed
-                }
-                _ => MemberState::Follower,
-            };
-        }
-        members
+    /// As of a moment ago.
+    pub(super) fn reports(&self) -> Vec<HostReport> {
+        self.seen.borrow().clone()
     }
 
     /// A host has come or gone.

@@ -33,7 +33,6 @@ mod health;
 mod history;
 mod hook;
 mod hosts;
-mod loads;
 pub mod log_id;
 mod members;
 mod moving;
@@ -43,6 +42,7 @@ mod process;
 mod reach;
 mod readiness;
 mod refused;
+mod report;
 mod room;
 pub mod scheduling;
 mod settings_change;
@@ -145,8 +145,7 @@ struct Node<L> {
     hosts: hosts::Hosts,
     members: members::Members,
     moving: moving::Moving,
-    rooms: room::Rooms,
-    loads: loads::Loads,
+    reporting: report::Reporting,
     statistics: statistics::Statistics,
     /// `None`: no checkpoints.
     uploader: Option<Uploader>,
@@ -433,10 +432,6 @@ impl<L: Log + Store + Heartbeats> Node<L> {
                 self.commit_notices.received = Default::default(); // a late one would be a sign of life
                 Event::PeerDown(node)
             }
-            PeerEvent::Message(node, PeerMessage::Room(room)) => {
-                self.rooms.hear(node, room);
-                return Ok(());
-            }
             PeerEvent::Message(node, PeerMessage::Move(notice)) => {
                 self.check_move(node, *notice);
                 return Ok(());
@@ -489,8 +484,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         self.look_at_repairs();
         self.look_at_log();
         self.look_at_networks();
-        self.look_at_room();
-        self.look_at_load();
+        self.look_at_report();
         self.look_at_events();
         self.look_at_move();
         web::look(self);

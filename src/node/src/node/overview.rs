@@ -2,17 +2,19 @@
 
 use quorate_guest::state::Stopped;
 use quorate_host::clock;
+use quorate_membership::report::HostReport;
 use quorate_protocol::log::{AgreedTime, Index, Log, NodeId};
 use quorate_protocol::replica::cluster_state::{Agreement, ClusterState};
 use quorate_protocol::replica::{Activity, Mono, PeerView, Readiness, Role};
-use quorate_store::etcd::status::WholeMember;
+use quorate_store::etcd::status::MemberStatus;
 
 use super::statistics::Statistics;
 use super::{Node, build};
 use crate::admin::{
-    CheckpointStatus, DigestVerdict, EvictedNode, NodeRole, NodeState, NodeStatus, PeerStatus, SnapshotStatus, Status,
-    StoppedMachine, WholeStatus, unword,
+    CheckpointStatus, DigestVerdict, EvictedNode, HostStatus, MemoryStatus, NodeRole, NodeState, NodeStatus,
+    PeerStatus, SnapshotStatus, Status, StoppedMachine, WholeStatus, unword,
 };
+use crate::load::HostCondition;
 
 const ADDRESSES_MAX: usize = 32;
 const NS_PER_MS: u64 = 1_000_000;
@@ -25,19 +27,23 @@ pub(super) fn whole_status<L: Log>(node: &Node<L>) -> WholeStatus {
         .wires()
         .flat_map(|wire| wire.ingress().addresses())
         .map(Into::into);
-    WholeStatus {
-        status: status(node),
+    let reports = node.reports();
+    let mut whole = WholeStatus {
+        status: status(node, &reports),
         paths: node.paths(),
-        hosts: node.conditions(),
+        hosts: HostCondition::of_all(&node.hosts.health, &reports),
         health: node.hosts.health.clone(),
-        members: node.members.status(&node.hosts.health),
+        reports,
         usage: Some(node.executor.meter.get().usage),
         waits: None,
         addresses: external.chain(bridged).take(ADDRESSES_MAX).collect(),
-    }
+    };
+    whole.status.store_members = whole.survey().as_ref().map_or(Vec::new(), MemberStatus::all_of);
+    whole
 }
 
-pub(super) fn status<L: Log>(node: &Node<L>) -> Status {
+/// Without the members of the store.
+fn status<L: Log>(node: &Node<L>, reports: &[HostReport]) -> Status {
     let (config, statistics) = (node.admin.config(), &node.statistics);
     let name = |id| config.cluster.name_of(id).into_owned();
     let role = node.replica.role();
@@ -74,7 +80,7 @@ pub(super) fn status<L: Log>(node: &Node<L>) -> Status {
             .map(|Stopped { index, why }| StoppedMachine { index: index.0, why }),
         disks: statistics.disks.clone(),
         cpus: statistics.cpus,
-        memory: node.memory(),
+        memory: memory(node, reports),
         pending_inputs: node.replica.pending() as u64,
         append_p50_us: statistics.append_ns.percentile_us(50).unwrap_or_default(),
         append_p99_us: statistics.append_ns.percentile_us(99).unwrap_or_default(),
@@ -103,8 +109,21 @@ pub(super) fn status<L: Log>(node: &Node<L>) -> Status {
         digest: None,
         store: config.cluster.store.to_string(),
         store_available: statistics.last_log_error.is_none(),
-        store_members: WholeMember::released(&node.members.status(&node.hosts.health)),
+        store_members: Vec::new(),
     }
+}
+
+/// The guest's memory and that of all hosts, if the guest can grow.
+fn memory<L: Log>(node: &Node<L>, reports: &[HostReport]) -> Option<MemoryStatus> {
+    let mut memory = node.statistics.memory.clone()?;
+    for (_, other) in node.admin.config().cluster.current_nodes() {
+        let report = reports.iter().find(|report| report.host == other.name);
+        memory.hosts.push(HostStatus {
+            node: other.name.clone(),
+            room: report.and_then(|report| report.node.as_ref()?.room),
+        });
+    }
+    Some(memory)
 }
 
 fn snapshots(statistics: &Statistics) -> SnapshotStatus {
@@ -127,7 +146,7 @@ fn activity(of: Option<Activity>) -> &'static str {
     }
 }
 
-fn peers<L: Log>(node: &Node<L>) -> Vec<PeerStatus> {
+pub(super) fn peers<L: Log>(node: &Node<L>) -> Vec<PeerStatus> {
     let name = |id| node.admin.node_name(id).into_owned();
     node.replica
         .peers(Mono(clock::mono_ns()))
@@ -141,6 +160,13 @@ fn peers<L: Log>(node: &Node<L>) -> Vec<PeerStatus> {
             traffic: node.peers.traffic(view.node),
         })
         .collect()
+}
+
+/// Of every node, this one last.
+pub(super) fn states<L: Log>(node: &Node<L>) -> Vec<(NodeId, NodeState)> {
+    let others = node.replica.peers(Mono(clock::mono_ns()));
+    let others = others.map(|view| (view.node, state(&view, node.replica.cluster_state())));
+    others.chain([(node.me, node.replica.readiness().into())]).collect()
 }
 
 /// Every node, in the order of the settings.

@@ -1,67 +1,20 @@
-//! How much memory the hosts have left. The nodes of a guest that can grow tell each other once a second, so that any of them can
-//! show it to `quorate guest set`. It is advice for an operator: nothing replicated depends on it.
+//! How much memory this host has left. The nodes of a guest that can grow report it, so that any of them can show it to
+//! `quorate guest set`. It is advice for an operator: nothing replicated depends on it.
 
-use std::collections::BTreeMap;
 use std::fs::read_to_string;
 use std::path::Path;
-use std::time::{Duration, Instant};
 
-use quorate_protocol::log::{Log, NodeId};
-use quorate_protocol::replica::{PeerMessage, Room};
+use quorate_protocol::replica::Room;
 
-use super::Node;
-use crate::admin::{HostStatus, MemoryStatus};
-
-/// A node looks at its host this often.
-const TELL_EVERY: Duration = Duration::from_secs(1);
-/// What it said counts for this long.
-const COUNTS: Duration = Duration::from_secs(5);
-
-/// What each node said last, and when.
-#[derive(Default)]
-pub(super) struct Rooms {
-    said: BTreeMap<NodeId, (Instant, Room)>,
-    looked_at: Option<Instant>,
-}
-
-impl Rooms {
-    /// `node` says what it has left.
-    pub(super) fn hear(&mut self, node: NodeId, room: Room) {
-        self.said.insert(node, (Instant::now(), room));
-    }
-}
-
-impl<L: Log> Node<L> {
-    /// Tells the other nodes, if that is due.
-    pub(super) fn look_at_room(&mut self) {
-        if self.statistics.memory.is_none() || self.rooms.looked_at.is_some_and(|at| at.elapsed() < TELL_EVERY) {
-            return;
-        }
-        self.rooms.looked_at = Some(Instant::now());
-        if let Some(room) = measure(Path::new("/")) {
-            self.rooms.hear(self.me, room);
-            self.peers.broadcast(&PeerMessage::Room(room));
-        }
-    }
-
-    /// The guest's memory and that of all hosts, if the guest can grow.
-    pub(super) fn memory(&self) -> Option<MemoryStatus> {
-        let mut memory = self.statistics.memory.clone()?;
-        for (id, _) in self.admin.config().cluster.current_nodes() {
-            let said = self.rooms.said.get(&id).filter(|(at, _)| at.elapsed() < COUNTS);
-            memory.hosts.push(HostStatus {
-                node: self.admin.node_name(id).into_owned(),
-                room: said.map(|(_, room)| *room),
-            });
-        }
-        Some(memory)
-    }
+/// `None`: the kernel does not say.
+pub(super) fn of_this_process() -> Option<Room> {
+    measure(Path::new("/"))
 }
 
 /// How much more memory this process can get; `None`: the kernel does not say.
 #[must_use]
 pub fn free_bytes() -> Option<u64> {
-    measure(Path::new("/")).map(|room| room.free_bytes.min(room.allowed_bytes.unwrap_or(u64::MAX)))
+    of_this_process().map(|room| room.free_bytes.min(room.allowed_bytes.unwrap_or(u64::MAX)))
 }
 
 /// What the kernel's files below `root` say; `None`: they are hidden.

@@ -56,7 +56,7 @@ impl<L: Log> Node<L> {
 
     /// The next checkpoint replaces a damaged index and a broken journal, and lets the log go if space is short.
     pub(super) fn look_at_repairs(&mut self) {
-        let is_needed = self.copy_fault().is_some() || self.loads.is_space_short();
+        let is_needed = self.copy_fault().is_some() || self.reporting.is_space_short();
         let repair = &mut self.checkpoints.wishes.repair;
         if repair.is_none_or(|(at, pause)| at.elapsed() >= pause) && self.replica.readiness().votes() {
             let pause = repair.map_or(REPAIR_AFTER.0, |(_, pause)| (2 * pause).min(REPAIR_AFTER.1));

@@ -67,7 +67,7 @@ pub(super) struct Hello {
     pub(super) engine: String,
     /// What the engine uses of the host's processor: for the log only.
     pub(super) processor: Vec<String>,
-    /// Version of the program: for the log only.
+    /// Version of the program.
     pub(super) version: String,
 }
 

@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use quorate_host::clock;
+use quorate_membership::report::NodeReport;
 use quorate_protocol::drill::Stance;
 use quorate_protocol::log::NodeId;
 use quorate_protocol::reach::Report;
@@ -30,7 +31,6 @@ use super::counters::{Meter, Traffic};
 use super::datagram::{Datagram, Datagrams, Merge, Piece};
 use super::handshake::Channel;
 use super::wire::{Frame, Opener, Received, Sealer, WireError};
-use crate::load::Load;
 
 /// Most bytes that wait for a peer that does not read: some of the largest messages, or 100 ms at 1 Gbit/s. A peer so
 /// far behind is better off reading the log itself.
@@ -78,7 +78,9 @@ pub(super) struct Link {
 pub(crate) struct Newest {
     pub report: Option<Arc<Report>>,
     pub stance: Stance,
-    pub load: Option<(std::time::Instant, Arc<Load>)>,
+    pub node_report: Option<(std::time::Instant, Arc<NodeReport>)>,
+    /// It runs this version. Release 0.4.0 would end the link at a node's report, in the moment of an upgrade's cutover.
+    pub reads_node_reports: bool,
 }
 
 /// What all links to one peer have in common.
@@ -321,9 +323,9 @@ impl Link {
                         count();
                         self.newest().stance = stance;
                     }
-                    Ok(Some(Received::Load(load))) => {
+                    Ok(Some(Received::NodeReport(report))) => {
                         count();
-                        self.newest().load = Some((std::time::Instant::now(), Arc::new(load)));
+                        self.newest().node_report = report.map(|report| (std::time::Instant::now(), report.into()));
                     }
                     Ok(Some(Received::Message(message))) => {
                         count();

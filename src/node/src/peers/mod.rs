@@ -32,16 +32,15 @@ use std::sync::Arc;
 
 use quorate_membership::health::{Monitor, NODES_EVERY};
 use quorate_membership::rekey::Ring;
+use quorate_membership::report::NodeReport;
 use quorate_protocol::drill::Stance;
 use quorate_protocol::log::NodeId;
 use quorate_protocol::reach::Report;
 use quorate_protocol::replica::PeerMessage;
 use quorate_store::copies::Service;
-use quorate_store::watch::{Port, Watch, now};
+use quorate_store::watch::{LARGE_BYTES_MAX, Port, Watch, now};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
-
-use crate::load::Load;
 
 use connect::Shared;
 use wire::Frame;
@@ -145,14 +144,23 @@ impl PeersHandle {
         self.shared.newest(node).unwrap_or_default().stance
     }
 
-    /// Like [`PeersHandle::broadcast_report`].
-    pub(crate) fn broadcast_load(&self, load: &Load) {
-        self.send_to_all(&Frame::of_load(load).expect("a load is short, plain data"));
+    /// Like [`PeersHandle::broadcast_report`]. For a node that it `is_padded` for, the report fills a packet of full size.
+    pub(crate) fn broadcast_node_report(&self, report: &NodeReport, is_padded: impl Fn(NodeId) -> bool) {
+        for (node, _) in &self.shared.config.nodes {
+            if self
+                .shared
+                .newest(*node)
+                .is_some_and(|newest| newest.reads_node_reports)
+            {
+                let bytes = if is_padded(*node) { LARGE_BYTES_MAX } else { 0 };
+                self.shared.send(*node, &Frame::of_node_report(report, bytes));
+            }
+        }
     }
 
     /// Like [`PeersHandle::report`], with the time at which it came.
-    pub(crate) fn load(&self, node: NodeId) -> Option<(std::time::Instant, Arc<Load>)> {
-        self.shared.newest(node)?.load
+    pub(crate) fn node_report(&self, node: NodeId) -> Option<(std::time::Instant, Arc<NodeReport>)> {
+        self.shared.newest(node)?.node_report
     }
 
     /// Starts a monitor whose datagrams share the links' UDP port. It measures the disk with `file`.

@@ -1,7 +1,8 @@
 //! Bytes on an established link: messages <-> frames <-> Noise records. No sockets here.
 //!
 //! ```text
-//! message   postcard of replica::PeerMessage, or a byte and postcard: 0x7f of reach::Report, 0x7e of drill::Stance, 0x7d of load::Load
+//! message   postcard of replica::PeerMessage, or a byte and postcard: 0x7f of reach::Report, 0x7e of drill::Stance;
+//!           or 0x7c and the JSON of a NodeReport, which may end with spaces
 //! frame     | u32 BE length | message |                          at most FRAME_BYTES_MAX
 //! record    | u16 BE length | ciphertext of a piece of the frame stream, 16-byte tag included |
 //! ```
@@ -11,6 +12,7 @@
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes, BytesMut};
+use quorate_membership::report::NodeReport;
 use quorate_protocol::drill::Stance;
 use quorate_protocol::reach::Report;
 use quorate_protocol::replica::PeerMessage;
@@ -18,7 +20,6 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::cipher::{Cipher, TAG_BYTES};
-use crate::load::Load;
 
 /// Longest ciphertext of one record (Noise specification, revision 34, section 3).
 const RECORD_BYTES_MAX: usize = 65_535;
@@ -31,16 +32,21 @@ const PREFIX_BYTES: usize = 4;
 /// No [`PeerMessage`] begins with these bytes.
 const REPORT: u8 = 0x7f;
 const STANCE: u8 = 0x7e;
-const LOAD: u8 = 0x7d;
-/// A report of eight NICs and 64 nodes has a quarter of this, and the longest load less than half.
+const NODE_REPORT: u8 = 0x7c;
+/// Only release 0.4.0 sends this, in the place of a node's report.
+const RETIRED: u8 = 0x7d;
+/// A report of eight NICs and 64 nodes has a quarter of this.
 const REPORT_BYTES_MAX: usize = 4096;
+/// That of 64 nodes with long names, and of all snapshots, has less.
+const NODE_REPORT_BYTES_MAX: usize = 16 << 10;
 
 /// What an established link carries.
 pub(super) enum Received {
     Message(PeerMessage),
     Report(Report),
     Stance(Stance),
-    Load(Load),
+    /// `None`: it is of another version.
+    NodeReport(Option<Box<NodeReport>>),
 }
 
 /// Why bytes from (or for) a peer are not a message. From an authenticated peer this is a bug or another version.
@@ -99,9 +105,13 @@ impl Frame {
         Frame::new(&(STANCE, stance))
     }
 
-    /// Encodes `load`.
-    pub(super) fn of_load(load: &Load) -> Result<Frame, WireError> {
-        Frame::new(&(LOAD, load))
+    /// Encodes `report` in at least so many `bytes`.
+    pub(super) fn of_node_report(report: &NodeReport, bytes: usize) -> Frame {
+        let mut body = vec![NODE_REPORT];
+        serde_json::to_writer(&mut body, report).expect("a report is plain data");
+        body.resize(body.len().max(bytes), b' ');
+        let prefix = u32::try_from(body.len()).expect("a report is short");
+        Frame([&prefix.to_be_bytes()[..], &body].concat().into())
     }
 
     /// Length with its prefix.
@@ -181,7 +191,10 @@ impl Opener {
     pub(super) fn next_received(&mut self) -> Result<Option<Received>, WireError> {
         self.next_by(FRAME_BYTES_MAX, |body| match body {
             [REPORT, report @ ..] if report.len() <= REPORT_BYTES_MAX => decode(report).map(Received::Report),
-            [LOAD, load @ ..] if load.len() <= REPORT_BYTES_MAX => decode(load).map(Received::Load),
+            [NODE_REPORT, json @ ..] if json.len() <= NODE_REPORT_BYTES_MAX => {
+                Ok(Received::NodeReport(serde_json::from_slice(json).ok()))
+            }
+            [RETIRED, ..] => Ok(Received::NodeReport(None)),
             [STANCE, stance @ ..] => decode(stance).map(Received::Stance),
             _ => decode(body).map(Received::Message),
         })

@@ -6,7 +6,6 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::StreamExt;
-use quorate_guest::settings::Store;
 use quorate_protocol::log::pass::{Rights, Terms};
 use quorate_protocol::log::{Index, Order, Pass, Payload};
 use serde::Deserialize;
@@ -67,7 +66,7 @@ pub(super) async fn serve<H: Host>(socket: &mut Socket, pass: &Pass, site: &Site
             _ = reports.tick() => {
                 seen = seen.map(|seen| site.transcript.skip_silence(seen));
                 let Standing { anchor, sessions, .. } = site.host.standing(pass.id()).await?;
-                let status = overview(&site.host.whole_status().await?, &site.store, rights);
+                let status = overview(&site.host.whole_status().await?, rights);
                 let samples = if rights.graphs { site.host.history(sampled_s).await? } else { Vec::new() };
                 sampled_s = samples.last().map_or(sampled_s, |sample| sample.at_s);
                 let snapshots = if rights.snapshots { site.host.snapshots().await.ok() } else { None };
@@ -118,7 +117,7 @@ fn frame(Piece { index, time, bytes }: &Piece, has_gap: bool) -> Vec<u8> {
 }
 
 /// What the page shows. A visitor is no operator, and does not learn where the database is.
-fn overview(status: &WholeStatus, store: &Store, rights: Rights) -> serde_json::Value {
+fn overview(status: &WholeStatus, rights: Rights) -> serde_json::Value {
     let checkpoint = status.checkpoint.map(|it| CheckpointStatus {
         age_ms: it.age_ms.filter(|_| rights.ages),
         ..it
@@ -134,7 +133,7 @@ fn overview(status: &WholeStatus, store: &Store, rights: Rights) -> serde_json::
         "append_p50_us": status.append_p50_us,
         "store_available": status.store_available,
         "store_members": status.store_members,
-        "tolerance": status.protection(store),
+        "tolerance": status.survey().map(|survey| survey.tolerance),
         "addresses": status.addresses,
         "checkpoint": checkpoint,
         "backup": status.backup.filter(|_| rights.ages),

@@ -28,7 +28,7 @@ use std::thread::JoinHandle;
 
 use bytes::Bytes;
 use machine::whole::AsWhole;
-use quorate_guest::settings::{Config, ConfigError, Store, Web};
+use quorate_guest::settings::{Config, ConfigError, Web};
 use quorate_protocol::log::{AgreedTime, Anchor, Chain, Index, Operator, Payload};
 pub use tls::acceptor;
 pub(crate) use tls::acceptor_of;
@@ -93,7 +93,6 @@ pub enum WebError {
 struct Site<H> {
     host: Arc<H>,
     settings: Web,
-    store: Store,
     tls: TlsAcceptor,
     /// `None`: the program was built without it.
     page: Option<Bytes>,
@@ -125,7 +124,6 @@ impl Server {
         let site = Arc::new(Site {
             host,
             settings: settings.clone(),
-            store: config.cluster.store.clone(),
             tls: acceptor_of(config, settings)?,
             page: page::for_nodes(&settings.urls()).map(Bytes::from),
             door: login::Door::new(config, settings)?,

@@ -16,7 +16,8 @@ use tracing::{error, info, warn};
 use crate::neighbours;
 use crate::shared::Shared;
 use crate::site::Site;
-use crate::survey::Survey;
+use crate::survey::Seen;
+use crate::view::{clock_ahead_ms, view};
 
 const LOOK_EVERY: Duration = Duration::from_secs(3);
 const LOOK_SOON: Duration = Duration::from_secs(1);
@@ -37,14 +38,13 @@ async fn look_at_hosts(shared: &Rc<Shared>, local: watch::Receiver<Vec<Event>>) 
     let (begun, mut used, mut told) = (Instant::now(), None, None);
     while !shared.site().is_removed() {
         let (site, hosts) = (shared.site(), shared.hosts());
-        let survey = Survey::take(&site, &hosts).await;
+        let seen = Seen::lately(&site, &hosts).await;
         let assumed = (begun.elapsed() > CLOCK_KNOWN_WITHIN).then(|| shared.ahead_ms.get());
-        survey
-            .clock_ahead_ms(&site.host)
+        clock_ahead_ms(&seen, &site.host)
             .or(assumed)
             .into_iter()
             .for_each(|ms| shared.set_clock(ms));
-        let usage = survey
+        let usage = seen
             .status
             .as_ref()
             .filter(|it| it.readiness.votes())
@@ -52,8 +52,8 @@ async fn look_at_hosts(shared: &Rc<Shared>, local: watch::Receiver<Vec<Event>>) 
         if let Some(pair) = std::mem::replace(&mut used, usage).zip(usage) {
             shared.graphs.borrow_mut().add(pair.into(), shared.now().real);
         }
-        let own = neighbours::own(&site, survey.tolerance.as_ref());
-        let mut view = survey.view(&site, &hosts.names);
+        let own = neighbours::own(&site, seen.tolerance());
+        let mut view = view(&seen, &site, &hosts.names);
         shared.verdict.replace(match view.sight {
             Sight::Blind => "it reaches no majority, so it cannot tell whether the guest runs".into(),
             _ => own.summary.clone(),

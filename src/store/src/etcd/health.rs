@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
-use quorate_membership::health::{Fitness, Health, HostHealth, NodeVitals};
+use quorate_membership::health::{Fitness, Health, HostHealth};
+use quorate_membership::report::NodeReport;
 
 use super::Etcd;
 use super::client::Client;
-use super::service::{Request, request};
-use crate::rpc::is_too_old;
+use super::service::{Request, exchange, request};
+use crate::rpc::channel::framed_parts;
+use crate::rpc::{encode, is_too_old};
 use crate::watch::Gist;
 
 const ANSWER_WITHIN: Duration = Duration::from_millis(1500);
@@ -23,33 +25,20 @@ pub enum Told {
 }
 
 impl Etcd {
-    /// For the node called `name`; see [`Watch::next`](crate::watch::Watch::next).
-    pub async fn next_health(&self, name: &str, node: NodeVitals, known: Gist) -> Told {
+    /// Gives the `report` of the node called `name` to its member; see [`Watch::next`](crate::watch::Watch::next).
+    pub async fn next_health(&self, name: &str, report: NodeReport, known: Gist) -> Told {
         let Some(own) = self.client.url().position(name) else {
             return Told::Nothing;
         };
-        match request(
-            &self.client,
-            own,
-            &Request::Health {
-                node: Some(node),
-                known,
-            },
-            ANSWER_WITHIN,
-        )
-        .await
-        {
-            Ok(health) => Told::Own(health),
+        let json = serde_json::to_vec(&report).expect("a report is plain data");
+        let node = Some(report.vitals);
+        let message = framed_parts(&[&encode(&Request::Health { node, known }), &json]);
+        match exchange(&self.client, own, message, ANSWER_WITHIN).await {
+            Ok((health, _)) => Told::Own(health),
             answer if is_too_old(&answer) => Told::Nothing,
             Err(_) => Told::Other(nearest(&self.client).await),
         }
     }
-}
-
-/// That of the nearest member at `url` that answers.
-pub async fn hosts(url: &str) -> Vec<HostHealth> {
-    let Ok(client) = Client::of(url) else { return Vec::new() };
-    nearest(&client).await
 }
 
 /// The hosts that should not get the lead.

@@ -16,7 +16,7 @@ use super::proto::Txn;
 use super::reading::Extent;
 use crate::Restore;
 
-const PIECE_BYTES: usize = 32 << 10;
+pub(crate) const PIECE_BYTES: usize = 32 << 10;
 /// An attempt fails only if somebody else writes the same position, or the same attempt arrives twice.
 const ATTEMPTS: usize = 8;
 

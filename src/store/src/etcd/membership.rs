@@ -13,7 +13,7 @@ use super::client::{Client, unavailable};
 use super::keys::{ARCHIVES, ROSTER, TURN, decode, decode_checked, encode_checked};
 use super::proto::Txn;
 use super::quorum::At;
-use super::status::reports;
+use super::reports::ranks;
 use super::url::{Member, Url};
 
 /// The members according to the cluster's settings.
@@ -74,7 +74,7 @@ impl Etcd {
                 members: view.members.iter().map(member).collect(),
                 ..self.client.url().clone()
             };
-            let reports = reports(&Client::new(listed, None)?, &self.machine, None).await;
+            let reports = ranks(&Client::new(listed, None)?, &self.machine, None).await;
             let Some(next) = next_to_leave(&view, &reports, is_unwanted) else {
                 return Err(LogError::Unavailable(
                     "the quorum needs the member of a removed node".to_owned(),

@@ -13,9 +13,9 @@ pub(crate) mod archived;
 pub(crate) mod checkpoints;
 pub(crate) mod client;
 mod copies;
-#[doc(hidden)]
-pub mod drill;
 pub mod files;
+#[doc(hidden)]
+pub mod findings;
 #[doc(hidden)]
 pub mod health;
 pub(crate) mod keys;
@@ -26,9 +26,11 @@ mod payloads;
 pub(crate) mod proto;
 pub(crate) mod quorum;
 pub(crate) mod reading;
-pub(crate) mod service;
 #[doc(hidden)]
-pub mod standing;
+pub mod remains;
+#[doc(hidden)]
+pub mod reports;
+pub(crate) mod service;
 pub mod status;
 pub mod url;
 

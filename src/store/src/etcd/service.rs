@@ -55,9 +55,9 @@ pub(crate) enum Request {
     Pause,
     /// Returns the confirmed [`Hashes`](crate::checked::Hashes) of one of the guest's files. Release 0.3.0 refuses it.
     Hashes { name: String },
-    /// Returns a `Reported` and an `Option<Trouble>`. Release 0.3.0 refuses this and what follows.
+    /// Only release 0.4.0 asks this, and goes on with [`Request::Report`] when it is refused. Release 0.3.0 refuses what follows.
     WholeReport { machine: String },
-    /// See [`Watch::next`](crate::watch::Watch::next).
+    /// See [`Watch::next`](crate::watch::Watch::next). A node's `NodeReport` follows the request, in JSON.
     Health {
         node: Option<quorate_membership::health::NodeVitals>,
         known: crate::watch::Gist,
@@ -66,6 +66,10 @@ pub(crate) enum Request {
     Datagrams(quorate_membership::health::HostId),
     /// See [`relay`](crate::rpc::relay::relay).
     Recorder,
+    /// A `HostReport` follows the answer, in JSON. Release 0.4.0 refuses this and what follows.
+    HostReport { machine: String, tries_paths: bool },
+    /// Returns a [`Page`](super::remains::Page) of the rows that the member's disk has from this entry on, also of those that are not committed.
+    Remains { machine: String, from: Index },
 }
 
 /// Unless said otherwise, each returns what the method of [`Store`](crate::Store) with its name does.

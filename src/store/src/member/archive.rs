@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use quorate_membership::report::{MemberReport, Trouble};
 use quorate_protocol::log::{Index, LogError};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -17,7 +18,6 @@ use super::{Board, LOOK_EVERY, confirm, follow};
 use crate::etcd::client::Client;
 use crate::etcd::keys::{ARCHIVES, GENERATION, MACHINES, Marker};
 use crate::etcd::proto::{Outcome, Txn};
-use crate::etcd::status::{MemberStatus, Trouble};
 use crate::etcd::{Etcd, machines};
 use crate::rpc::{Refusal, encode};
 use crate::{Missing, Restore, Sqlite};
@@ -207,25 +207,26 @@ impl Archive {
         Ok(())
     }
 
-    /// Adds to `status` what the archive has of `machine`.
-    pub(super) fn describe(&self, machine: &str, status: &mut MemberStatus) -> Option<Trouble> {
+    /// Adds to `report` what the archive has of `machine`.
+    pub(super) fn describe(&self, machine: &str, report: &mut MemberReport) {
         let holding = lock(&self.machines)
             .get(machine)
             .map(|archived| archived.holding.borrow().clone());
         let holding = holding.unwrap_or_default();
-        (status.archived, status.checkpoint) = (holding.last.0, holding.checkpoint.map(|(index, _)| index.0));
+        (report.archived, report.checkpoint) = (holding.last.0, holding.checkpoint.map(|(index, _)| index.0));
         let fetching = holding.fetching.filter(|_| holding.checkpoint.is_none());
-        status.fetching = fetching.map(|(_, has, of)| (has, of));
-        status.state.is_up().then_some(())?;
+        report.fetching = fetching.map(|(_, has, of)| (has, of));
+        if !report.state.is_up() {
+            return;
+        }
         let fault = self
             .failure(machine)
             .map(|why| format!("{}: {why}", Trouble::ArchiveFails));
-        let trouble = fault.is_some().then_some(Trouble::ArchiveFails);
+        report.trouble = fault.as_ref().map(|_| Trouble::ArchiveFails).or(report.trouble);
         let damage = lock(&self.damage)
             .as_ref()
             .map(|what| format!("its archive is damaged: {what}"));
-        status.fault = fault.or(status.fault.take()).or(damage);
-        trouble
+        report.fault = fault.or(report.fault.take()).or(damage);
     }
 
     pub(super) fn current(&self, machine: &str) -> Option<Arc<ArchivedMachine>> {

@@ -13,7 +13,7 @@ use quorate_history::Data;
 use quorate_host::recorder::note_repair;
 use quorate_host::{durable, space};
 use quorate_membership::backlog::first_needed;
-use quorate_protocol::log::{Index, LogError};
+use quorate_protocol::log::{Index, LogError, Row};
 
 use super::payloads::Payloads;
 use super::{Settings, TIMEOUT, archive_file};
@@ -84,6 +84,15 @@ impl Backlog {
             false => next,
         };
         all.into_iter().reduce(join).unwrap_or_default()
+    }
+
+    /// Its sound rows from an entry on, of whichever log, ascending.
+    pub(super) fn rows_from(&self, from: Index) -> impl Iterator<Item = Row> + use<> {
+        let mut all = Vec::from_iter(self.segments().filter(|segment| segment.entries.end > from.0));
+        all.sort_unstable_by_key(|segment| segment.entries.start);
+        let rows = |segment: Segment| unseal::<Vec<StoredRow>>(&fs::read(segment.path).ok()?);
+        let all = all.into_iter().filter_map(rows).flatten().map(Row::from);
+        all.filter(move |row| row.index >= from)
     }
 
     pub(super) fn fault(&self) -> Option<String> {

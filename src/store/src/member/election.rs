@@ -39,7 +39,7 @@ pub(super) async fn run(watch: Watch, board: Board, (client, me): (Client, usize
             let raft = Raft {
                 id: status.origin.member,
                 leader: status.leader,
-                voters: board.get().reported.status.voters.len(),
+                voters: board.get().report.voters.len(),
             };
             let campaigns = watch.with(|monitor, now| {
                 monitor.note_raft(Some(raft).filter(|raft| raft.voters > 0 && !status.is_learner), now);

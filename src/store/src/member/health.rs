@@ -7,8 +7,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use quorate_membership::health::{Ailment, Fitness, MEMBERS_EVERY, Monitor, host_id};
 use quorate_membership::{Host, View};
-use tokio::net::TcpStream;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use super::{Member, MemberError, Settings, io_error};
 use crate::etcd::client::Client;
@@ -18,9 +17,7 @@ use crate::etcd::url::Url;
 use crate::rpc::tls::Identity;
 use crate::watch::{Port, Watch, now};
 
-const DIAL_WITHIN: Duration = Duration::from_millis(500);
 const FETCH_AFTER: Duration = Duration::from_secs(1);
-const SIZE_EVERY: Duration = Duration::from_secs(10);
 /// A busy disk is faster.
 const WRITE_WITHIN_MS: u32 = 10_000;
 
@@ -51,8 +48,7 @@ pub(super) fn hosts(url: &Url) -> Vec<Host> {
 /// Looks after the datagrams of the member at the position `me`.
 pub(super) async fn serve(watch: Watch, (client, me): (Client, usize)) {
     let others = (0..client.url().members.len()).filter(|other| *other != me);
-    let fetch = join_all(others.map(|other| fetch_datagrams(&watch, &client, [me, other])));
-    tokio::join!(size_datagrams(&watch, client.url()), fetch);
+    join_all(others.map(|other| fetch_datagrams(&watch, &client, [me, other]))).await;
 }
 
 /// A firewall that was set up for release 0.3.0 may pass only TCP.
@@ -69,36 +65,16 @@ async fn fetch_datagrams(watch: &Watch, client: &Client, [me, other]: [usize; 2]
     }
 }
 
-/// Makes large datagrams as long as TCP's packets, which follow jumbo frames and a tunnel's clamped MSS.
-async fn size_datagrams(watch: &Watch, url: &Url) {
-    // TCP's header is so much longer than UDP's.
-    let has_timestamps = std::fs::read("/proc/sys/net/ipv4/tcp_timestamps").is_ok_and(|it| !it.starts_with(b"0"));
-    let more_bytes = if has_timestamps { 24 } else { 12 };
-    loop {
-        for (_, address) in hosts(url) {
-            if let Some(mss) = dial(address)
-                .await
-                .and_then(|it| socket2::SockRef::from(&it).tcp_mss().ok())
-            {
-                watch.set_large(address, mss as usize + more_bytes);
-            }
-        }
-        sleep(SIZE_EVERY).await;
-    }
-}
-
-async fn dial(address: SocketAddr) -> Option<TcpStream> {
-    timeout(DIAL_WITHIN, TcpStream::connect(address)).await.ok()?.ok()
-}
-
 impl Member {
     /// See [`Look::is_unhindered`](quorate_membership::Look::is_unhindered). `view` is that of the others.
-    pub(super) async fn is_unhindered(&self, view: &View) -> bool {
+    pub(super) fn is_unhindered(&self, view: &View) -> bool {
         for (member, host) in self.settings.url.members.iter().zip(self.watch.health().hosts) {
             let is_well = host.vitals.is_some() && host.risk().is_none();
             let is_unhindered = match view.at(member.address) {
                 _ if member.name == self.settings.name => is_well && host.fitness != Fitness::Sick,
-                Some(listed) if !listed.is_learner => is_well && dial(member.raft()).await.is_some(),
+                Some(listed) if !listed.is_learner => {
+                    is_well && self.server.iter().any(|it| it.paths.reaches_raft(&member.name))
+                }
                 _ => true,
             };
             if !is_unhindered {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use quorate_host::writes::Meter;
 use quorate_membership::health::Fitness;
+use quorate_membership::report::{MemberState, Trouble};
 use quorate_membership::version::Version;
 use quorate_membership::{Etcd, Hashes, Look, Process, Reason, Report, Stage, Step, View, source};
 use tokio::task::JoinSet;
@@ -17,7 +18,7 @@ use crate::etcd::client::Client;
 use crate::etcd::keys::random;
 use crate::etcd::proto::EtcdStatus;
 use crate::etcd::quorum::At;
-use crate::etcd::status::{MemberState, Trouble, reports};
+use crate::etcd::reports::ranks;
 use crate::etcd::url;
 use crate::notes::Notes;
 
@@ -95,7 +96,7 @@ impl Member {
                 }
             }
         }
-        if matches!(process, Process::Ended) || self.board.get().reported.status.fault.is_some() && !process.runs() {
+        if matches!(process, Process::Ended) || self.board.get().report.fault.is_some() && !process.runs() {
             self.looks.version = version().unwrap_or(self.looks.version); // the operator may have installed another one
         }
         let hashes = match (process.current(), &status) {
@@ -103,7 +104,7 @@ impl Member {
             _ => None,
         };
         let is_unhindered = match &other {
-            Some((_, view)) if process.runs() && process.current().is_none() => self.is_unhindered(view).await,
+            Some((_, view)) if process.runs() && process.current().is_none() => self.is_unhindered(view),
             _ => false,
         };
         let look = Look {
@@ -132,17 +133,15 @@ impl Member {
 
     /// The newest reports of the others. The first look waits for them.
     async fn reports(&mut self, is_urgent: bool) -> Vec<Report> {
-        let (own, votes) = (self.address(), self.board.get().reported.status.state.is_up());
+        let (own, votes) = (self.address(), self.board.get().report.state.is_up());
         let (looks, every) = (
             &mut self.looks,
             if votes && !is_urgent { SURVEY_EVERY } else { LOOK_SOON },
         );
         if looks.survey.is_empty() && (looks.reports.is_none() || looks.surveyed_at.elapsed() >= every) {
             let (client, machine) = (self.client.clone(), self.settings.machine.clone());
-            let from = Some((own, self.board.get().reported.rank));
-            looks
-                .survey
-                .spawn(async move { reports(&client, &machine, from).await });
+            let from = Some((own, self.board.get().report.rank));
+            looks.survey.spawn(async move { ranks(&client, &machine, from).await });
             looks.surveyed_at = Instant::now();
         }
         let ended = match looks.reports {
@@ -158,16 +157,19 @@ impl Member {
     /// See [`Controller::former_hosts`](quorate_membership::Controller::former_hosts).
     fn call_former_hosts(&mut self) {
         self.looks.call.try_join_next();
-        let (hosts, reported) = (self.controller.former_hosts(), self.board.get().reported.clone());
-        if hosts.is_empty() || reported.status.state != MemberState::Leader || !self.looks.call.is_empty() {
+        let (hosts, leads) = (
+            self.controller.former_hosts(),
+            self.board.get().report.state == MemberState::Leader,
+        );
+        if hosts.is_empty() || !leads || !self.looks.call.is_empty() {
             return;
         }
         let (mut url, machine) = (self.settings.url.clone(), self.settings.machine.clone());
         url.members = Vec::from_iter(hosts.into_iter().map(|(name, address)| url::Member { name, address }));
-        let from = Some((self.address(), reported.rank));
+        let from = Some((self.address(), self.board.get().report.rank));
         self.looks.call.spawn(async move {
             if let Ok(client) = Client::new(url, None) {
-                tokio::join!(reports(&client, &machine, from), sleep(SURVEY_EVERY));
+                tokio::join!(ranks(&client, &machine, from), sleep(SURVEY_EVERY));
             }
         });
     }
@@ -217,7 +219,7 @@ impl Member {
     async fn compare(&mut self, view: &View, status: &EtcdStatus, reports: &[Report]) -> Option<Hashes> {
         let is_due = Instant::now() >= self.looks.compare_at || self.controller.doubts();
         // It may wait for a lost host, so it comes only after the member has said that it is up.
-        let is_up = self.board.get().reported.status.state.is_up() || self.controller.doubts();
+        let is_up = self.board.get().report.state.is_up() || self.controller.doubts();
         if !is_due || !is_up || status.used_bytes > COMPARED_BYTES_MAX {
             return None;
         }
@@ -263,8 +265,7 @@ impl Member {
         } else {
             record.generation
         };
-        posted.reported.rank = self.controller.rank(&record);
-        posted.reported.status.generation = posted.reported.rank.generation();
+        posted.report.rank = self.controller.rank(&record);
     }
 
     /// Tells the others and the operator how this member is.
@@ -293,19 +294,19 @@ impl Member {
         };
         self.post_record();
         self.board.set(state, fault);
-        self.board.get().trouble = (*step == Step::Wait(Reason::Queued)).then_some(Trouble::Queued);
-        let reported = &mut self.board.get().reported;
+        let report = &mut self.board.get().report;
+        report.trouble = (*step == Step::Wait(Reason::Queued)).then_some(Trouble::Queued);
         // Until its rank is that of the opened store, another recovery must not take this one for given up.
         let opens = look.record.stage == Stage::Provisional && matches!(step, Step::Write(_));
-        (reported.is_recovering, reported.roster) = (look.is_recovering || opens, self.controller.roster().clone());
-        reported.status.memory_bytes = self.process.as_ref().map_or(0, super::Process::memory_bytes);
+        (report.is_recovering, report.roster) = (look.is_recovering || opens, self.controller.roster().clone());
+        report.memory_bytes = self.process.as_ref().map_or(0, super::Process::memory_bytes);
         if let Some(status) = status {
-            (reported.status.database_bytes, reported.status.version) = (status.file_bytes, status.version.clone());
+            (report.database_bytes, report.version) = (status.file_bytes, status.version.clone());
         }
         if let Some(view) = view.filter(|_| is_open) {
-            reported.status.voters = self.names_of_voters(view);
+            report.voters = self.names_of_voters(view);
         } else if look.record.stage != Stage::Member {
-            reported.status.voters.clear();
+            report.voters.clear();
         }
     }
 

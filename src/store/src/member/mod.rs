@@ -28,8 +28,10 @@ mod fetch;
 mod follow;
 mod health;
 mod look;
+mod paths;
 mod payloads;
 mod process;
+mod remains;
 mod scrub;
 mod seed;
 mod server;
@@ -46,6 +48,7 @@ use futures_util::future::LocalBoxFuture;
 use quorate_history::Data;
 use quorate_host::failure::{Exit, Failure};
 use quorate_host::recorder::note_repair;
+use quorate_membership::report::{MemberReport, MemberState, NodeReport};
 use quorate_membership::{Controller, Host, Rank, Reason, Roster, Step};
 use quorate_protocol::log::LogError;
 use tokio::sync::watch;
@@ -53,7 +56,6 @@ use tokio::time::{sleep, timeout};
 use tracing::{debug, info, warn};
 
 use crate::etcd::client::Client;
-use crate::etcd::status::{MemberState, MemberStatus, Reported, Trouble};
 use crate::etcd::url::{self, Url};
 use crate::rpc::tls::Identity;
 use directory::Directory;
@@ -138,13 +140,14 @@ struct Board(Arc<Mutex<Posted>>);
 
 #[derive(Debug, Default)]
 struct Posted {
-    /// Without the status of the archive.
-    reported: Reported,
+    /// Without the archive and the paths.
+    report: MemberReport,
+    /// What this host's node has said last, and when.
+    node: Option<(Instant, NodeReport)>,
     /// Of the only store that the archive may follow.
     generation: u64,
     /// See [`Look::caller`](quorate_membership::Look::caller).
     caller: Option<(SocketAddr, Rank)>,
-    trouble: Option<Trouble>,
     /// The archive is damaged, and begins anew.
     drops_archive: bool,
     /// Until when a drill wants the member to stand still.
@@ -163,7 +166,7 @@ impl Board {
 
     /// Logs what has changed.
     fn set(&self, state: MemberState, fault: Option<String>) {
-        let status = &mut self.get().reported.status;
+        let status = &mut self.get().report;
         if std::mem::replace(&mut status.state, state) != state {
             info!("this member of the store is now: {state}");
         }
@@ -234,11 +237,10 @@ async fn run_until(
     if !is_witness {
         backlog::Backlog::of(&settings).delete(); // this host may have been the witness
     }
-    board.get().reported.status = MemberStatus {
-        member: settings.name.clone(),
+    board.get().report = MemberReport {
         state: MemberState::Joining,
         is_witness,
-        ..MemberStatus::default()
+        ..MemberReport::default()
     };
     let roster = Roster {
         entry: settings.revised_at,

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use quorate_history::Event;
 use quorate_host::recorder::{Directory, note};
+use quorate_membership::report::{HostReport, MemberReport, NodeReport};
 use quorate_protocol::drill::OUTAGE;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
@@ -17,25 +18,31 @@ use tokio_rustls::TlsAcceptor;
 
 use super::archive::Archive;
 use super::backlog::Backlog;
+use super::paths::Paths;
 use super::payloads::{Payloads, Sweeper};
+use super::remains::Remains;
 use super::{Board, MemberError, Settings, TIMEOUT, archive_file, election, health, scrub};
 use crate::etcd::client::Client;
 use crate::etcd::service::{Ask, METHOD, Request};
-use crate::etcd::status::{Reported, Trouble};
+use crate::etcd::status::{MemberStatus, Reported};
 use crate::etcd::{Etcd, files};
-use crate::rpc::Refusal;
 use crate::rpc::relay::relay;
 use crate::rpc::serving::{HANDSHAKES_MAX, Worker, answer, serve};
 use crate::rpc::tls::Identity;
+use crate::rpc::{OTHER_VERSION, Refusal};
 use crate::watch::Watch;
 
 /// After a failure to accept, which usually means that no more files can be opened.
 const ACCEPT_AGAIN_AFTER: Duration = Duration::from_millis(100);
 /// An answer has left by then.
 const ANSWERED_WITHIN: Duration = Duration::from_millis(10);
+/// A node reports twice a second. One that is silent for so long is lost.
+const NODE_COUNTS: Duration = Duration::from_secs(3);
 
 struct Service {
     watch: Watch,
+    paths: Arc<Paths>,
+    remains: Remains,
     recorder: Directory,
     board: Board,
     payloads: Arc<Payloads>,
@@ -53,6 +60,7 @@ struct Service {
 pub(super) struct Server {
     workers: [Worker; 2],
     pub socket: std::net::TcpListener,
+    pub paths: Arc<Paths>,
     pub payloads: Arc<Payloads>,
 }
 
@@ -107,16 +115,11 @@ pub(super) fn start(
         store: Etcd::new(client.clone(), &settings.machine, TIMEOUT),
     };
     look_after_files(&back.runtime, sweeper, &settings.machine);
-    let own = (Client::new(settings.url.clone(), Some(me))?, me); // the archive's thread may run the other client's connections
-    front.runtime.spawn(health::serve(watch.clone(), own.clone()));
-    front.runtime.spawn(election::run(
-        watch.clone(),
-        board.clone(),
-        own,
-        identity.client().map_err(MemberError::Settings)?,
-    ));
+    let paths = look_after_hosts(&front.runtime, (settings, me), identity, (&board, &watch))?;
     let service = Service {
         watch,
+        paths: Arc::clone(&paths),
+        remains: Remains::of(settings),
         recorder: Directory::of(&settings.state_dir, &settings.machine),
         board,
         payloads: Arc::clone(&payloads),
@@ -136,8 +139,28 @@ pub(super) fn start(
     Ok(Server {
         workers,
         socket,
+        paths,
         payloads,
     })
+}
+
+/// Starts the tasks that measure the other hosts, and call elections.
+fn look_after_hosts(
+    runtime: &Handle,
+    (settings, me): (&Settings, usize),
+    identity: &Identity,
+    (board, watch): (&Board, &Watch),
+) -> Result<Arc<Paths>, MemberError> {
+    let own = (Client::new(settings.url.clone(), Some(me))?, me); // the archive's thread may run the other client's connections
+    let (tls, paths) = (
+        identity.client().map_err(MemberError::Settings)?,
+        Arc::new(Paths::new(&settings.url, me)),
+    );
+    runtime.spawn(health::serve(watch.clone(), own.clone()));
+    runtime.spawn(election::run(watch.clone(), board.clone(), own, tls));
+    let (tried, watch) = (Arc::clone(&paths), watch.clone());
+    runtime.spawn(async move { tried.keep_trying(&watch).await });
+    Ok(paths)
 }
 
 fn look_after_files(runtime: &Handle, sweeper: Sweeper, machine: &str) {
@@ -168,42 +191,78 @@ async fn accept(listener: TcpListener, acceptor: TlsAcceptor, service: Arc<Servi
 }
 
 impl Service {
-    fn reported(&self, machine: &str) -> (Reported, Option<Trouble>) {
-        let mut reported = self.board.get().reported.clone();
-        let of_archive = self
-            .archive
-            .as_ref()
-            .and_then(|archive| archive.describe(machine, &mut reported.status));
-        (reported, of_archive.or(self.board.get().trouble))
+    /// Without the paths.
+    fn member_report(&self, machine: &str) -> MemberReport {
+        let mut report = self.board.get().report.clone();
+        self.archive
+            .iter()
+            .for_each(|archive| archive.describe(machine, &mut report));
+        report
+    }
+
+    fn host_report(&self, machine: &str) -> HostReport {
+        let (host, node) = (self.client.name(self.me), self.board.get().node.clone());
+        HostReport {
+            host: host.to_owned(),
+            member: Some(MemberReport {
+                paths: Some(self.paths.report()),
+                ..self.member_report(machine)
+            }),
+            node: node.map(|(at, node)| match at.elapsed() < NODE_COUNTS {
+                true => node,
+                false => NodeReport::of_lost(host),
+            }),
+        }
+    }
+
+    /// For a drill.
+    fn pause(&self) {
+        self.archive.is_none().then(|| note(Event::Drill)); // a node does that itself
+        let until = Instant::now() + OUTAGE;
+        self.watch.pause(OUTAGE);
+        self.board.get().pause.send_replace(Some(until));
+        tokio::spawn(async move {
+            sleep(ANSWERED_WITHIN).await;
+            std::thread::sleep(until.saturating_duration_since(Instant::now()));
+        });
     }
 
     /// `rest`: the bytes that follow the request.
     async fn answer(&self, request: Request, rest: Bytes) -> Result<Vec<u8>, Refusal> {
         let failed = |error: tokio::task::JoinError| Refusal::Failed(error.to_string());
+        let name = self.client.name(self.me);
         match (request, &self.archive) {
-            (Request::Status { machine }, _) => Ok(answer(self.reported(&machine).0.status)),
+            (Request::Status { machine }, _) => Ok(answer(MemberStatus::of(name, self.member_report(&machine)))),
             (Request::Report { machine, from }, _) => {
                 self.board.note_caller(from);
-                Ok(answer(self.reported(&machine).0))
+                Ok(answer(Reported::of(name, self.member_report(&machine))))
+            }
+            (Request::WholeReport { .. }, _) => Err(Refusal::Failed(OTHER_VERSION.to_owned())),
+            (Request::HostReport { machine, tries_paths }, _) => {
+                tries_paths.then(|| self.paths.try_again());
+                let json = serde_json::to_vec(&self.host_report(&machine)).expect("a report is plain data");
+                Ok([answer(()), json].concat())
+            }
+            (Request::Remains { machine, from }, _) => {
+                let rows = self.background.spawn(self.remains.clone().rows(machine, from));
+                rows.await.map_err(failed)?.map(answer)
             }
             (Request::PutPayload { generation, .. }, _) if generation != self.board.get().generation => {
                 Err(Refusal::Failed("its member has not joined this store".to_owned()))
             }
             (Request::PutPayload { name, .. }, _) => self.payloads.put(name, rest).await.map(answer),
             (Request::GetPayload(name), _) => Ok([answer(()), self.payloads.get(name).await?].concat()),
-            (Request::WholeReport { machine }, _) => Ok(answer(self.reported(&machine))),
-            (Request::Health { node, known }, _) => Ok(answer(self.watch.next(node, &known).await)),
+            (Request::Health { node, known }, _) => {
+                // A node of release 0.4.0 sends none.
+                if node.is_some() {
+                    self.board.get().node = serde_json::from_slice(&rest).ok().map(|it| (Instant::now(), it));
+                }
+                Ok(answer(self.watch.next(node, &known).await))
+            }
             (Request::Datagrams(to), _) => Ok(answer(self.watch.outbox(to).await)),
             (Request::Recorder, _) => relay(self.recorder.clone(), rest).await,
             (Request::Pause, _) => {
-                self.archive.is_none().then(|| note(Event::Drill)); // a node does that itself
-                let until = Instant::now() + OUTAGE;
-                self.watch.pause(OUTAGE);
-                self.board.get().pause.send_replace(Some(until));
-                tokio::spawn(async move {
-                    sleep(ANSWERED_WITHIN).await;
-                    std::thread::sleep(until.saturating_duration_since(Instant::now()));
-                });
+                self.pause();
                 Ok(answer(()))
             }
             (Request::Archive { machine, marker, ask }, None) => {

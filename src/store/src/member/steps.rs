@@ -143,7 +143,7 @@ impl Member {
         self.process = Some(Process::start(self, begin, election_ms)?);
         let generation = self.directory.record().generation;
         info!(election_ms, generation, "etcd is starting");
-        self.board.get().reported.status.election_ms = election_ms;
+        self.board.get().report.election_ms = election_ms;
         Ok(())
     }
 }

@@ -143,7 +143,7 @@ fn archived(holdings: &[Option<Holding>]) -> Index {
 
 /// Whether each voter without an archive has put the rows before `end` into its backlog, or never will.
 async fn hand_to_witnesses(member: &Member, store: &Etcd, archives: &[usize], (marker, end): (Marker, Index)) -> bool {
-    let voters = member.board.get().reported.status.voters.clone();
+    let voters = member.board.get().report.voters.clone();
     let voters = voters.iter().filter_map(|name| member.client.url().position(name));
     let ask = |at| store.ask::<()>(at, marker, Ask::Keep(end));
     let answers = join_all(voters.filter(|at| !archives.contains(at)).map(ask)).await;
@@ -199,7 +199,7 @@ fn next_to_defragment(all: &[(usize, EtcdStatus)], me: usize) -> Option<usize> {
 /// Defragments one member that needs it, if all are there. The leader hands over instead, and is the next one's turn.
 async fn defragment_one(member: &Member) {
     let (client, mut all) = (&member.client, Vec::new());
-    let voters = member.board.get().reported.status.voters.clone();
+    let voters = member.board.get().report.voters.clone();
     for at in voters.iter().filter_map(|name| client.url().position(name)) {
         let Ok(status) = client.status_at(at).await else { return };
         all.push((at, status));

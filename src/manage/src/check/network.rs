@@ -4,10 +4,10 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
 use std::process::Command;
 
+use crate::install::USER;
 use netbridge::LinkWatch;
 use nix::unistd::{Uid, User};
 use quorate_guest::settings::{Config, Mode, routed_prefix};
-use quorate_manage::install::USER;
 use quorate_node::admin::Status;
 use quorate_node::lan;
 use quorate_store::{Finding, Verdict};

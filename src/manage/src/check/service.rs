@@ -4,11 +4,11 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use crate::install::{STATE, all_settings};
+use crate::services::{RESTARTS_MAX, is_packaged, property};
+use crate::waiting::poll;
 use quorate_guest::copy::Directory;
 use quorate_guest::settings::Config;
-use quorate_manage::install::{STATE, all_settings};
-use quorate_manage::services::{RESTARTS_MAX, is_packaged, property};
-use quorate_manage::waiting::poll;
 use quorate_node::admin::waits::waits_for;
 use quorate_store::{Finding, Verdict};
 

@@ -12,7 +12,7 @@ use quorate_node::lan::{external, floating};
 use quorate_protocol::replica::Readiness;
 use quorate_root::routes;
 
-use super::DrillArgs;
+use super::Options;
 use super::client::{PING_EVERY, Pinger};
 use crate::{Exit, Failure};
 
@@ -32,7 +32,7 @@ pub(super) struct Target {
 impl Target {
     /// `bridged`: the guest's addresses on its bridged NICs.
     pub(super) fn find(
-        arguments: &DrillArgs,
+        arguments: &Options,
         (config, status): (&Config, &Status),
         bridged: &[Ipv4Addr],
     ) -> Result<Target, Failure> {
@@ -125,7 +125,7 @@ pub(super) fn describe(to: IpAddr, port: Option<u16>) -> String {
 }
 
 /// ICMP at each address comes first, and then the forwarded TCP ports.
-fn candidates(arguments: &DrillArgs, config: &Config, bridged: &[Ipv4Addr]) -> Vec<(IpAddr, Option<u16>)> {
+fn candidates(arguments: &Options, config: &Config, bridged: &[Ipv4Addr]) -> Vec<(IpAddr, Option<u16>)> {
     let (mut addresses, mut ports) = (Vec::new(), vec![None]);
     for (nic, nat) in config.cluster.translated() {
         addresses.extend(external(config, nic).into_iter().find(IpAddr::is_ipv4));

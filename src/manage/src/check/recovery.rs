@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
+use crate::recover::{ADVICE, NO_BLOCKS};
+use crate::waiting::runtime;
 use quorate_guest::copy::{Directory, Reached, holders};
 use quorate_guest::recovery::{self, Found};
 use quorate_guest::settings::Config;
-use quorate_manage::recover::{ADVICE, NO_BLOCKS};
-use quorate_manage::waiting::runtime;
 use quorate_node::admin::Status;
 use quorate_store::{AnyLog, Finding, Verdict};
 
-use crate::status::show_checkpoints;
+use crate::running::show_checkpoints;
 
 pub(super) fn checkpoint(status: &Status) -> Option<Finding> {
     let verdict = match status.checkpoints?.is_overdue() {
@@ -38,7 +38,7 @@ pub(super) fn copy(status: &Status) -> Option<Finding> {
 }
 
 /// `None`: this node has run nothing, or the database cannot be asked, which another finding says.
-pub(crate) fn standing(config: &Config, time_limit: Duration) -> Option<Finding> {
+pub fn standing(config: &Config, time_limit: Duration) -> Option<Finding> {
     let directory = Directory::of(&config.state_dir, &config.cluster.machine);
     let (genesis, reached) = (directory.genesis()?, Reached::read(&directory)?);
     let (url, machine) = (config.cluster.store.url(), &config.cluster.machine);
@@ -71,6 +71,5 @@ pub(crate) fn standing(config: &Config, time_limit: Duration) -> Option<Finding>
 
 /// What to do about a database that lacks entries. A move closes its former store, which looks the same.
 pub(super) fn advice(config: &Config) -> String {
-    quorate_manage::moving::if_interrupted(config)
-        .map_or(ADVICE.to_owned(), |advice| format!("{advice}; otherwise {ADVICE}"))
+    crate::moving::if_interrupted(config).map_or(ADVICE.to_owned(), |advice| format!("{advice}; otherwise {ADVICE}"))
 }

@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
+use crate::node_files::as_node;
 use quorate_guest::settings::{Config, Edit, EditState, Files, ROOT_KEY, ROOT_PUB};
-use quorate_manage::node_files::as_node;
 use quorate_store::{Finding, Verdict};
 
-use crate::admin::device_config;
+use crate::running::device_config;
 
 /// Names the keys in which the files differ from what the node runs with.
 pub(super) fn unapplied(edits: &[Edit]) -> impl Iterator<Item = Finding> {

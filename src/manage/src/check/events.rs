@@ -8,7 +8,7 @@ use quorate_recorder::site::Site;
 use quorate_store::{Finding, Verdict};
 
 pub(super) fn findings(site: &Site, time_limit: Duration) -> Vec<Finding> {
-    let state: State = match crate::recorder::ask(site, &Request::State, time_limit) {
+    let state: State = match crate::events::ask(site, &Request::State, time_limit) {
         Ok(state) => state,
         Err(failure) => return vec![Finding::new("events", failure.what(), Verdict::Look, failure.fix())],
     };

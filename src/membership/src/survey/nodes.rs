@@ -1,0 +1,99 @@
+//! What the nodes' reports say of each node.
+//!
+//! A node knows its own state best, but its last report outlives it, and it may not know that the log has dropped it. So the word of
+//! another node counts for those cases.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::health::HostHealth;
+use crate::report::{HostReport, NodeState};
+use crate::tolerance::Standing;
+
+/// What the node on the host `by` says `of` a node.
+fn word(reports: &[HostReport], by: &str, of: &str) -> Option<NodeState> {
+    let report = reports.iter().find(|report| report.host == by)?;
+    report.node.as_ref()?.states.get(of).copied()
+}
+
+/// Whether both nodes run, and each misses the other one.
+pub(super) fn lack_link(reports: &[HostReport], one: &str, other: &str) -> bool {
+    [(one, other), (other, one)]
+        .into_iter()
+        .all(|(by, of)| word(reports, by, of).is_some_and(NodeState::is_unheard))
+}
+
+pub(super) fn states(reports: &[HostReport]) -> BTreeMap<String, NodeState> {
+    let nodes = || {
+        reports
+            .iter()
+            .filter_map(|report| Some((&report.host, report.node.as_ref()?)))
+    };
+    let follows = |host: &str| word(reports, host, host).is_some_and(NodeState::follows);
+    // A node that does not follow the log may have settings from before a removal.
+    let has_followers = nodes().any(|(host, _)| follows(host));
+    let listing = nodes().filter(|(host, _)| follows(host) || !has_followers);
+    let names = BTreeSet::from_iter(listing.flat_map(|(_, node)| node.states.keys()));
+    let state = |name: &str| {
+        let others = nodes().filter(|(host, _)| *host != name && !lack_link(reports, host, name));
+        let words = others.filter_map(|(host, node)| Some((follows(host), *node.states.get(name)?)));
+        let is_unknown_to_it = |state: NodeState| {
+            state.is_unheard()
+                || matches!(
+                    state,
+                    NodeState::Evicted | NodeState::Unlisted | NodeState::LostDatabase
+                )
+        };
+        match word(reports, name, name) {
+            Some(own) => {
+                let mut trusted = words.filter(|(follows, _)| *follows).map(|(_, state)| state);
+                trusted.find(|state| is_unknown_to_it(*state)).unwrap_or(own)
+            }
+            None => {
+                let worst = words.min_by_key(|(follows, state)| (!follows, *state == NodeState::Ready));
+                worst.map_or(NodeState::Unknown, |(_, state)| state)
+            }
+        }
+    };
+    names.into_iter().map(|name| (name.clone(), state(name))).collect()
+}
+
+/// Gives the `standings` the nodes with these `states`, and adds the hosts without a member.
+pub(super) fn add(
+    standings: &mut Vec<Standing>,
+    states: &BTreeMap<String, NodeState>,
+    reports: &[HostReport],
+    health: &[HostHealth],
+) {
+    let measured = |name: &str| health.iter().find(|measured| measured.host == name);
+    for name in states.keys() {
+        if standings.iter().all(|host| host.name != *name) {
+            standings.push(Standing {
+                name: name.clone(),
+                risk: measured(name).and_then(HostHealth::risk).map(ToString::to_string),
+                is_silent: word(reports, name, name).is_none() && states[name].is_unheard(),
+                ..Standing::default()
+            });
+        }
+    }
+    // A node of release 0.4.0 has no report, but is in its host's vitals. One of release 0.3.0 tells its member nothing.
+    let is_any_heard = !states.is_empty() || health.iter().flat_map(|host| &host.vitals).any(|it| it.node.is_some());
+    let is_any_ready = states.values().any(|state| state.follows());
+    for host in standings {
+        let has_node = host.archive.is_some() && !is_any_ready;
+        let in_vitals = measured(&host.name).and_then(HostHealth::node);
+        host.node = match states.get(&host.name) {
+            Some(NodeState::Ready) => Some(Ok(())),
+            Some(state) => Some(Err(format!("its node is {state}"))),
+            None if is_any_ready => None,
+            None if is_any_heard => in_vitals.or(has_node.then(|| Err("its node is lost".to_owned()))),
+            None => {
+                let is_doubted = has_node && !host.tries_no_paths;
+                host.risk = host
+                    .risk
+                    .take()
+                    .or(is_doubted.then(|| "its node has not reported".to_owned()));
+                None
+            }
+        };
+    }
+}

@@ -1,0 +1,96 @@
+//! Finds the paths between running services that the reports do not prove.
+//!
+//! A failover needs TCP from each member to all three ports of each other one, and a link between each two nodes. It does not need UDP,
+//! whose datagrams also travel over those connections.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use super::{members, nodes};
+use crate::health::HostHealth;
+use crate::report::{HostReport, Listener, MemberReport, MemberState, Obstacle};
+
+/// One host has not reached another one.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Blocked {
+    /// The host that has tried.
+    pub from: String,
+    /// The other host.
+    pub to: String,
+    /// Ascending. It is empty if they are not known.
+    pub ports: Vec<u16>,
+    /// The same for all of them.
+    pub obstacle: Obstacle,
+    /// It is the link between two nodes.
+    pub is_of_nodes: bool,
+}
+
+impl fmt::Display for Blocked {
+    fn fmt(&self, text: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Blocked { from, to, ports, .. } = self;
+        match self.obstacle {
+            _ if self.is_of_nodes => write!(text, "the nodes {from} and {to} have no link"),
+            Obstacle::Closed => write!(text, "{from} does not reach {to}"),
+            Obstacle::DropsLarge => write!(text, "packets of full size from {from} do not reach {to}"),
+            Obstacle::Untried => write!(text, "{from} has yet to reach {to}"),
+        }?;
+        match &Vec::from_iter(ports.iter().map(u16::to_string))[..] {
+            [] => Ok(()),
+            [port] => write!(text, " on TCP port {port}"),
+            [first @ .., last] => write!(text, " on TCP ports {} and {last}", first.join(", ")),
+        }
+    }
+}
+
+/// Whether the `member` of a host with these measurements is known to have that `listener`.
+fn listens(member: &MemberReport, measured: Option<&HostHealth>, listener: Listener) -> bool {
+    match member.state {
+        MemberState::Leader | MemberState::Follower => true,
+        // An etcd that starts accepts no client until it has a quorum.
+        MemberState::NoQuorum => listener != Listener::Clients,
+        // Its datagrams show that only its service's port is closed.
+        MemberState::Unreachable => measured
+            .and_then(|measured| measured.vitals.as_ref())
+            .is_some_and(|vitals| vitals.voter.is_some()),
+        MemberState::Joining | MemberState::Failed | MemberState::NotJoined => false,
+    }
+}
+
+pub(super) fn blocked_from(from: &str, reports: &[HostReport], health: &[HostHealth]) -> Vec<Blocked> {
+    let blocked = |to: &str, ports, obstacle, is_of_nodes| Blocked {
+        from: from.to_owned(),
+        to: to.to_owned(),
+        ports,
+        obstacle,
+        is_of_nodes,
+    };
+    let own = members::of(reports).find(|(host, _)| *host == from);
+    let tried = own.and_then(|(_, own)| own.paths.as_ref());
+    let mut all = Vec::new();
+    for (to, member) in members::of(reports).filter(|(to, _)| *to != from && tried.is_some()) {
+        let measured = health.iter().find(|measured| measured.host == to);
+        let mut ports = BTreeMap::<Obstacle, Vec<u16>>::new();
+        for listener in Listener::ALL {
+            let path = tried
+                .into_iter()
+                .flatten()
+                .find(|path| path.to == to && path.listener == listener);
+            let obstacle = path.map_or(Some(Obstacle::Untried), |path| path.obstacle);
+            if let Some(obstacle) = obstacle.filter(|_| listens(member, measured, listener)) {
+                ports.entry(obstacle).or_default().extend(path.map(|path| path.port));
+            }
+        }
+        all.extend(
+            ports
+                .into_iter()
+                .map(|(obstacle, ports)| blocked(to, ports, obstacle, false)),
+        );
+    }
+    for HostReport { host, node, .. } in reports.iter().filter(|report| from < report.host.as_str()) {
+        if nodes::lack_link(reports, from, host) {
+            let port = node.iter().map(|node| node.port).filter(|port| *port > 0);
+            all.push(blocked(host, port.collect(), Obstacle::Closed, true));
+        }
+    }
+    all
+}

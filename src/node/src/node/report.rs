@@ -1,0 +1,183 @@
+//! Makes this node's [report](quorate_membership::report), sends it to the other nodes, and gathers those of all hosts.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use quorate_guest::settings::Config;
+use quorate_host::clock;
+use quorate_membership::health::{NodeVitals, host_id};
+use quorate_membership::report::{HostReport, NodeReport, NodeState, add_node};
+use quorate_protocol::log::{Log, NodeId};
+use quorate_protocol::replica::{Readiness, Role, Room};
+
+use super::executor::Report;
+use super::gauges::{Gauges, Latency, MEASURE_EVERY};
+use super::snapshot_times::SnapshotTimes;
+use super::{Node, overview, room};
+
+/// What a node has told counts for so long.
+const COUNTS: Duration = Duration::from_secs(6);
+/// A thread that runs for so much of the time has a whole core.
+const RUNS_PERCENT: u8 = 80;
+/// A host has no idle time if even the main thread waits for so much of it.
+const NEVER_IDLE_PERCENT: u8 = 20;
+
+/// What a node measures for its report.
+pub(super) struct Reporting {
+    gauges: Gauges,
+    /// Of the heartbeats.
+    pub store: Latency,
+    pub snapshot_times: SnapshotTimes,
+    room: Option<Room>,
+    /// `None`: the next look tells the others.
+    measured_at: Option<Instant>,
+    /// The nodes' states in the last report to the others.
+    told: Vec<(NodeId, NodeState)>,
+}
+
+impl Reporting {
+    pub(super) fn new(config: &Config) -> Reporting {
+        Reporting {
+            gauges: Gauges::start(config.state_dir.clone()),
+            store: Latency::default(),
+            snapshot_times: SnapshotTimes::of(config),
+            room: None,
+            measured_at: None,
+            told: Vec::new(),
+        }
+    }
+
+    pub(super) fn is_space_short(&self) -> bool {
+        self.gauges.read().is_space_short
+    }
+}
+
+impl<L: Log> Node<L> {
+    /// Tells the other nodes, if that is due or a node's state has changed.
+    pub(super) fn look_at_report(&mut self) {
+        // An executor that yields would starve there. If it held a lock that the main loop needs, nobody could raise its priority.
+        if self.reporting.gauges.read().main_waits_percent >= NEVER_IDLE_PERCENT {
+            self.executor.hurry();
+        }
+        let (states, is_due) = (
+            overview::states(self),
+            self.reporting
+                .measured_at
+                .is_none_or(|at| at.elapsed() >= MEASURE_EVERY),
+        );
+        if is_due {
+            self.reporting.measured_at = Some(Instant::now());
+            self.reporting.room = self.statistics.memory.as_ref().and_then(|_| room::of_this_process());
+            let others = Vec::from_iter(self.nodes().filter_map(|node| self.report_of(node)));
+            let told = others.iter().flat_map(|report| report.snapshots.iter().copied());
+            self.reporting
+                .snapshot_times
+                .note(&self.statistics.named_snapshots, told);
+            self.log_health();
+        }
+        if is_due || states != self.reporting.told {
+            self.reporting.told = states;
+            let report = NodeReport {
+                snapshots: self.reporting.snapshot_times.pairs(),
+                ..self.own_report()
+            };
+            // Without the datagrams of a host, only its link can show that packets of full size pass.
+            let is_heard = |node| {
+                let name = self.admin.node_name(node);
+                self.hosts
+                    .health
+                    .iter()
+                    .any(|it| it.host == name && it.vitals.is_some())
+            };
+            self.peers.broadcast_node_report(&report, |node| !is_heard(node));
+        }
+    }
+
+    /// Call this before the statistics get the `report`.
+    pub(super) fn note_new_snapshot(&mut self, report: &Report) {
+        let (before, now) = (&self.statistics.named_snapshots, &report.named_snapshots);
+        let Some(new) = now
+            .last()
+            .filter(|new| before.iter().all(|it| it.created_ns != new.created_ns))
+        else {
+            return;
+        };
+        if self.is_at_the_end() {
+            let learned_ns = clock::wall_ns().saturating_sub(clock::mono_ns().saturating_sub(report.received));
+            self.reporting
+                .snapshot_times
+                .note(now, [(new.created_ns, learned_ns)].into_iter());
+        }
+    }
+
+    /// Whether this node gets entries when they are appended, and does not replay older ones.
+    pub(super) fn is_at_the_end(&self) -> bool {
+        let follows = self.replica.readiness().votes() || matches!(self.replica.role(), Role::Sequencer(_));
+        follows && self.statistics.activity.is_some()
+    }
+
+    /// Without the snapshots.
+    pub(super) fn own_report(&self) -> NodeReport {
+        let named = |(node, state)| (self.admin.node_name(node).into_owned(), state);
+        let measured = self.own_health().and_then(|health| health.vitals.as_ref());
+        NodeReport {
+            states: overview::states(self).into_iter().map(named).collect(),
+            port: self.admin.config().cluster.node(self.me).peer.port(),
+            vitals: self.vitals(),
+            disk: measured.map(|vitals| vitals.disk).unwrap_or_default(),
+            room: self.reporting.room,
+            snapshots: Vec::new(),
+        }
+    }
+
+    fn vitals(&self) -> NodeVitals {
+        let (gauges, readiness, findings) = (
+            self.reporting.gauges.read(),
+            self.replica.readiness(),
+            self.findings().unwrap_or_default(),
+        );
+        NodeVitals {
+            unready: (readiness != Readiness::Ready).then(|| NodeState::from(readiness).to_string()),
+            is_busy: self.guest_input_at.elapsed() < super::QUIET_AFTER,
+            is_apart: self.admin.config().shared.0.contains_key("apart"),
+            waits_percent: gauges.waits_percent,
+            is_saturated: readiness == Readiness::CatchingUp && gauges.runs_percent >= RUNS_PERCENT,
+            commit_ms: self.reporting.store.ms(),
+            lost_probes: findings
+                .lost
+                .iter()
+                .map(|(node, lost)| (host_id(&self.admin.node_name(*node)), *lost))
+                .collect(),
+            rival: findings.rival,
+            writes: gauges.writes,
+        }
+    }
+
+    fn nodes(&self) -> impl Iterator<Item = NodeId> {
+        self.admin.config().cluster.current_nodes().map(|(node, _)| node)
+    }
+
+    /// What another `node` has lately said over its link.
+    fn report_of(&self, node: NodeId) -> Option<Arc<NodeReport>> {
+        let (at, report) = self.peers.node_report(node)?;
+        (at.elapsed() < COUNTS).then_some(report)
+    }
+
+    /// What the members have said last, with the newer word of each node that has a link.
+    pub(super) fn reports(&self) -> Vec<HostReport> {
+        let mut reports = self.members.reports();
+        for node in self.nodes() {
+            let report = match node == self.me {
+                true => Some(self.own_report()),
+                false => self.report_of(node).map(|report| NodeReport {
+                    snapshots: Vec::new(),
+                    ..NodeReport::clone(&report)
+                }),
+            };
+            report
+                .into_iter()
+                .for_each(|report| add_node(&mut reports, &self.admin.node_name(node), report));
+        }
+        reports
+    }
+}

@@ -1,0 +1,125 @@
+//! A survey as lines of `quorate check`: the verdict, each member, and each path that is not proved.
+
+use quorate_membership::report::{MemberReport, MemberState, Obstacle, Trouble};
+use quorate_membership::survey::{BEHIND_ENTRIES, Blocked, StoreKind, Survey};
+
+use crate::{Finding, Verdict};
+
+/// What to do on a host that finds no quorum. A recovery comes last, because the other hosts may be running the guest.
+pub const RECONNECT: &str = "start the other hosts, or reconnect this one to them; if the keys have changed, run `quorate key change` here; \
+                             only if the others are lost for good, run `quorate db recover`";
+
+/// The first line has the verdict.
+#[must_use]
+pub fn of_survey(survey: &Survey, machine: &str) -> Vec<Finding> {
+    let newest = survey
+        .members()
+        .map(|(_, member)| member.archived)
+        .max()
+        .unwrap_or_default();
+    let members = survey.members().map(|member| of_member(member, newest, machine));
+    let paths = survey.blocked().map(of_path);
+    std::iter::once(of_verdict(survey))
+        .chain(members)
+        .chain(paths)
+        .collect()
+}
+
+fn of_verdict(survey: &Survey) -> Finding {
+    let is_built_in = survey.store == StoreKind::BuiltIn;
+    let (verdict, remedy) = match survey.tolerance.spare_hosts {
+        1.. if survey.standings.iter().any(|host| host.tries_no_paths) => (
+            Verdict::Unknown,
+            "restart quorate-store@ on these hosts, one after the other",
+        ),
+        1.. => (Verdict::Good, ""),
+        _ if is_built_in && (survey.spare_votes() < 0 || !survey.has_archive()) => (Verdict::Wrong, RECONNECT),
+        _ if survey.has_moved_member() => (
+            Verdict::Look,
+            "repeat `quorate node readdress` here; or copy cluster.toml from the host on which `quorate node replace` ran, and restart this node",
+        ),
+        _ if survey.blocked().next().is_some() => (Verdict::Look, "see the lines on paths"),
+        _ if is_built_in && survey.members().count() < 3 => (
+            Verdict::Look,
+            "only a store of three hosts withstands a failure; one may be a witness (`quorate node add --witness`)",
+        ),
+        _ if survey.store == StoreKind::File => (Verdict::Look, "`quorate db move` takes the machine to another store"),
+        _ if survey.standings.len() < 2 => (Verdict::Look, "`quorate node add` adds a host"),
+        _ => (Verdict::Look, "join, start or repair the other hosts"),
+    };
+    let about = if is_built_in { "store" } else { "hosts" };
+    Finding::new(about, &survey.tolerance.summary, verdict, remedy)
+}
+
+fn of_path(path: &Blocked) -> Finding {
+    let (verdict, remedy) = match path.obstacle {
+        Obstacle::Closed => (
+            Verdict::Look,
+            "let the firewalls on both hosts, and between them, pass that",
+        ),
+        Obstacle::DropsLarge => (
+            Verdict::Look,
+            "compare the MTUs of both hosts and of their switch ports",
+        ),
+        Obstacle::Untried => (Verdict::Unknown, "wait a few seconds"),
+    };
+    Finding::new(
+        &format!("path from {} to {}", path.from, path.to),
+        path.to_string(),
+        verdict,
+        remedy,
+    )
+}
+
+/// `newest`: the last entry in any archive.
+fn of_member((name, member): (&str, &MemberReport), newest: u64, machine: &str) -> Finding {
+    let (state, unit) = (member.state, format!("quorate-store@{machine}"));
+    let behind = newest.saturating_sub(member.archived);
+    let look = |found: String, remedy: &str| (found, Verdict::Look, remedy.to_owned());
+    let (found, verdict, remedy) = match (&member.fault, member.fetching) {
+        _ if state == MemberState::NotJoined => look(
+            state.to_string(),
+            &format!(
+                "start {name}; if it is new, run `quorate join` there, or `quorate db move --finish` after a move; repeat an interrupted `quorate node readdress`"
+            ),
+        ),
+        _ if member.trouble == Some(Trouble::Moved) => (
+            Trouble::Moved.to_string(),
+            Verdict::Wrong,
+            format!(
+                "repeat `quorate node readdress` here; or copy cluster.toml from the host on which `quorate node replace` ran, and restart quorate@{machine}"
+            ),
+        ),
+        (Some(fault), _) if state == MemberState::Unreachable => look(
+            format!("{state}: {fault}"),
+            &format!(
+                "start {unit} on {name}, and check the firewalls; a host that has missed `quorate key change` needs that"
+            ),
+        ),
+        (Some(fault), _) if member.trouble == Some(Trouble::Queued) => look(format!("{state}: {fault}"), "wait"),
+        (Some(fault), _) => (
+            format!("{state}: {fault}"),
+            Verdict::Wrong,
+            format!("read `journalctl -u {unit}` on {name}; for damaged data, see docs/how-to/damage.md"),
+        ),
+        _ if !state.is_up() => look(state.to_string(), "it needs most of the other members"),
+        (_, Some((has, of))) => look(
+            format!(
+                "{state}; it has fetched {} of {} MiB of a checkpoint",
+                has >> 20,
+                of >> 20
+            ),
+            "wait",
+        ),
+        _ if !member.is_witness && behind > BEHIND_ENTRIES => {
+            look(format!("{state}; its archive lacks {behind} entries"), "wait")
+        }
+        _ => {
+            let witness = if member.is_witness { ", witness" } else { "" };
+            let mib = member.database_bytes.div_ceil(1 << 20);
+            let found = format!("{state}{witness}; etcd {}, {mib} MiB", member.version);
+            (found, Verdict::Good, String::new())
+        }
+    };
+    Finding::new(&format!("store member {name}"), found, verdict, &remedy)
+}

@@ -310,3 +310,22 @@ impl Facts {
         self.nodes.iter().filter(|node| !node.is_removed)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_change_skips_the_log_only_if_most_nodes_are_known_to_be_away() {
+        use NodeState::{CatchingUp, Lost, LostLink, Ready, Unconfirmed};
+        for (own, others, expected) in [
+            (Ready, &[Ready, Lost][..], Majority::Follows),
+            (Ready, &[Unconfirmed], Majority::Coming),
+            (CatchingUp, &[Ready, Ready], Majority::Coming),
+            (Ready, &[LostLink, Lost], Majority::Unclear),
+            (Ready, &[Lost], Majority::Lacks),
+        ] {
+            assert_eq!(majority(own, others), expected, "{own:?} beside {others:?}");
+        }
+    }
+}

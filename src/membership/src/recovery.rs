@@ -64,6 +64,14 @@ impl Command {
         }
     }
 
+    /// Whether the store that it replaces works again, by these `reports`. What that answers from now on would be lost.
+    #[must_use]
+    pub fn is_overtaken(&self, reports: &[Report]) -> bool {
+        let works =
+            |it: &Report| it.address != self.own && it.is_up && it.rank.generation() == self.replaced.generation();
+        !self.is_useless && reports.iter().any(works)
+    }
+
     /// The command at the lower address goes on, but waits for the other one: that may have begun to fill before it could see this one.
     fn take_turn(&self, reports: &[Report]) -> Result<Action, Refusal> {
         let others = || reports.iter().filter(|it| it.address != self.own);

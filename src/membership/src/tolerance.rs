@@ -85,17 +85,14 @@ fn spare(hosts: &[Standing], counts: impl Fn(&Standing) -> bool) -> i64 {
     each.into_iter().flatten().min().unwrap_or(-1)
 }
 
-/// The paths between hosts that both contribute something. Any of them may be needed, because it is not known who would lead next.
+/// The paths between voters and ready nodes. Any of them may be needed, because it is not known who would lead next.
 fn needed_paths(hosts: &[Standing]) -> impl Iterator<Item = &Blocked> {
-    let contributes = |name: &String| {
-        let mut parts = hosts
-            .iter()
-            .filter(|host| host.name == *name)
-            .flat_map(|host| [&host.vote, &host.node]);
-        parts.any(|part| matches!(part, Some(Ok(()))))
+    let takes_part = |name: &String| {
+        let mut named = hosts.iter().filter(|host| host.name == *name);
+        named.any(|host| host.vote.is_some() || host.node == Some(Ok(())))
     };
     let all = hosts.iter().flat_map(|host| &host.blocked);
-    all.filter(move |path| contributes(&path.from) && contributes(&path.to))
+    all.filter(move |path| takes_part(&path.from) && takes_part(&path.to))
 }
 
 /// Whether the hosts that are not heard could have what the guest needs.
@@ -120,9 +117,19 @@ impl Standing {
 pub(crate) fn tolerance(store: StoreKind, hosts: &[Standing]) -> Tolerance {
     let outage = [VOTES, ARCHIVES, NODES].into_iter().find(|need| need.is_out(hosts));
     let survives = |lost: &&Standing| {
+        // Not all paths of a member without a vote are known, and it may get its vote back when the `lost` host fails.
+        let lacks_vote = |name: &str| {
+            hosts
+                .iter()
+                .any(|host| host.name == name && matches!(host.vote, Some(Err(_))))
+        };
+        let goes_with_it = |path: &Blocked| {
+            let ends = [(&path.from, &path.to), (&path.to, &path.from)];
+            ends.iter().any(|(one, other)| **one == lost.name && !lacks_vote(other))
+        };
         store != StoreKind::File
             && spare(hosts, |it| it.risk.is_none() && it.name != lost.name) >= 0
-            && needed_paths(hosts).all(|path| path.from == lost.name || path.to == lost.name)
+            && needed_paths(hosts).all(goes_with_it)
     };
     let (spare_hosts, verdict) = match outage {
         Some(need) if may_go_on_unheard(hosts) => (

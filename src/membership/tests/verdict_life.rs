@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use quorate_membership::Rank;
+use quorate_membership::health::{HostHealth, Vitals};
 use quorate_membership::report::{
     HostReport, Listener, MemberReport, MemberState, NodeReport, NodeState, Obstacle, Path, add_node,
 };
@@ -122,14 +123,19 @@ impl Cluster {
             }) && proved.iter().all(|node| self.carries(*node, *leader, CLIENTS))
         };
         let has_history = |node: &usize| archives.iter().any(|archive| self.carries(*node, *archive, SERVICE));
+        // The protocol drops nodes until the rest have links, and checkpoints need half of all.
+        let is_enough = |choice: u32| {
+            let chosen = Vec::from_iter(nodes.iter().filter(|node| choice >> **node & 1 == 1));
+            2 * chosen.len() >= self.those(|host| !host.is_witness).len()
+                && chosen
+                    .iter()
+                    .all(|one| chosen.iter().all(|other| self.are_linked(**one, **other)))
+        };
         !candidates.is_empty()
             && candidates.iter().all(serves)
             && !proved.is_empty()
             && proved.iter().all(has_history)
-            && 2 * nodes.len() >= self.those(|host| !host.is_witness).len()
-            && nodes
-                .iter()
-                .all(|one| nodes.iter().all(|other| self.are_linked(*one, *other)))
+            && (0..1 << self.hosts.len()).any(is_enough)
     }
 
     fn without(&self, lost: &[usize]) -> Cluster {
@@ -183,6 +189,7 @@ impl Cluster {
             rank: Rank::new(1, 1),
             voters: (0..self.hosts.len()).map(name).collect(),
             archived: if self.hosts[by].lags { 0 } else { 2 * BEHIND_ENTRIES },
+            logged: if self.hosts[by].has_node { 2 * BEHIND_ENTRIES } else { 0 },
             paths: Some((0..self.hosts.len()).filter(|to| *to != by).flat_map(to_host).collect()),
             ..MemberReport::default()
         }
@@ -194,7 +201,11 @@ impl Cluster {
                 self.hosts[of].has_member && (self.connects(on, of, SERVICE) || self.overlooked == Some(SERVICE));
             HostReport {
                 host: name(of),
-                member: Some(if answers { self.member_report(of, leader) } else { MemberReport::default() }),
+                member: Some(if answers {
+                    self.member_report(of, leader)
+                } else {
+                    MemberReport::default()
+                }),
                 node: self.node_report(of).filter(|_| answers),
             }
         };
@@ -202,7 +213,23 @@ impl Cluster {
         for of in (0..self.hosts.len()).filter(|of| self.are_linked(on, *of)) {
             add_node(&mut reports, &name(of), self.node_report(of).unwrap());
         }
-        Survey::of(StoreKind::BuiltIn, reports, Vec::new())
+        // Datagrams pass wherever any packet does.
+        let measured = |of: usize| {
+            let is_heard = [CLIENTS, RAFT, SERVICE].iter().any(|port| self.connects(of, on, *port));
+            HostHealth {
+                host: name(of),
+                vitals: (self.hosts[of].has_member && is_heard).then(|| Vitals {
+                    voter: Some(of as u64),
+                    ..Vitals::default()
+                }),
+                ..HostHealth::default()
+            }
+        };
+        Survey::of(
+            StoreKind::BuiltIn,
+            reports,
+            (0..self.hosts.len()).map(measured).collect(),
+        )
     }
 
     /// How many claims it has tried, or the first false one.

@@ -83,11 +83,11 @@ impl Own<'_> {
         }
         let archive = self.usable(&url).await;
         let end = match &archive {
-            Some((_, Standing::Older(end))) => Some(&**end),
+            Some((_, Standing::Older(end))) => Some(Entry::clone(end)),
             _ => None,
         };
         let own = Own {
-            unknown_quorum: self.read_disks(end).await?,
+            unknown_quorum: self.read_disks(end.as_ref()).await?,
             ..self.clone()
         };
         let warning =
@@ -105,7 +105,10 @@ impl Own<'_> {
                 Err(refusal) => return Err(explain(refusal, machine)),
                 Ok(Action::Order) => order_recovery(state_dir, machine).map_err(unwritable)?,
                 Ok(Action::Wait) => tokio::time::sleep(LOOK_EVERY).await,
-                Ok(Action::Fill) => break own.fill().await,
+                Ok(Action::Fill) => tokio::select! {
+                    filled = own.fill(end.as_ref()) => break filled,
+                    () = self.overtaken(&command) => break Err(explain(Refusal::NotLost, machine)),
+                },
                 Ok(Action::GiveUp) => {
                     let fix = format!("`journalctl -u quorate-store@{machine}` says why; then run the command again");
                     break Err(Failure::new(
@@ -142,8 +145,20 @@ impl Own<'_> {
         }
     }
 
-    /// Writes what the member's new store lacks.
-    async fn fill(&self) -> Result<Recovered, Failure> {
+    /// Returns when the other hosts have a quorum again, unless the operator has given up what they answer.
+    async fn overtaken(&self, command: &Command) {
+        loop {
+            let reports = reports::ranks_at(&self.url, &self.config.cluster.machine).await;
+            if !self.arguments.accept_data_loss && reports.is_ok_and(|reports| command.is_overtaken(&reports)) {
+                return;
+            }
+            tokio::time::sleep(LOOK_EVERY).await;
+        }
+    }
+
+    /// Writes what the member's new store lacks. The former one may have gone on until this host's etcd was stopped.
+    async fn fill(&self, end: Option<&Entry>) -> Result<Recovered, Failure> {
+        self.read_disks(end).await?;
         let url = self.built_in().expect("it was lost").as_member(&self.config.node);
         let found = self.usable(&url).await;
         let own = Own { url, ..self.clone() };

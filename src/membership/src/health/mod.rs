@@ -56,6 +56,14 @@ pub struct HostHealth {
     pub vitals: Option<Vitals>,
 }
 
+/// What ails the sick `hosts`, in words.
+#[must_use]
+pub fn of_sick(hosts: &[HostHealth]) -> Vec<String> {
+    let sick = hosts.iter().filter(|it| it.fitness == Fitness::Sick);
+    sick.flat_map(|host| host.ailments.iter().map(|it| format!("the {}", it.on(&host.host))))
+        .collect()
+}
+
 /// The best comes first.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]

@@ -30,6 +30,8 @@ pub struct MemberReport {
     pub election_ms: u64,
     /// The last entry in its archive.
     pub archived: u64,
+    /// The log was known to have this entry then. The other archives may not answer, or lag as well.
+    pub logged: u64,
     /// The newest checkpoint in its archive.
     pub checkpoint: Option<u64>,
     /// While its archive catches up: so many bytes of a checkpoint, of so many.

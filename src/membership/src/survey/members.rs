@@ -64,7 +64,7 @@ pub(super) fn standings(reports: &[HostReport], health: &[HostHealth]) -> Vec<St
         };
         let archive = match &member.fault {
             Some(fault) if member.trouble == Some(Trouble::ArchiveFails) => Err(fault.clone()),
-            _ if member.fetching.is_some() || newest - member.archived > BEHIND_ENTRIES => {
+            _ if member.fetching.is_some() || newest.max(member.logged) - member.archived > BEHIND_ENTRIES => {
                 Err("its archive is catching up".to_owned())
             }
             _ => Ok(()),

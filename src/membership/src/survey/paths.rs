@@ -56,6 +56,12 @@ fn listens(member: &MemberReport, measured: Option<&HostHealth>, listener: Liste
     }
 }
 
+/// Whether any member has lately reached any port of the host `to`.
+fn is_reached(reports: &[HostReport], to: &str) -> bool {
+    let mut paths = members::of(reports).flat_map(|(_, member)| member.paths.iter().flatten());
+    paths.any(|path| path.to == to && path.obstacle.is_none())
+}
+
 pub(super) fn blocked_from(from: &str, reports: &[HostReport], health: &[HostHealth]) -> Vec<Blocked> {
     let blocked = |to: &str, ports, obstacle, is_of_nodes| Blocked {
         from: from.to_owned(),
@@ -69,6 +75,7 @@ pub(super) fn blocked_from(from: &str, reports: &[HostReport], health: &[HostHea
     let mut all = Vec::new();
     for (to, member) in members::of(reports).filter(|(to, _)| *to != from && tried.is_some()) {
         let measured = health.iter().find(|measured| measured.host == to);
+        let is_hidden = member.state == MemberState::Unreachable && is_reached(reports, to);
         let mut ports = BTreeMap::<Obstacle, Vec<u16>>::new();
         for listener in Listener::ALL {
             let path = tried
@@ -76,7 +83,7 @@ pub(super) fn blocked_from(from: &str, reports: &[HostReport], health: &[HostHea
                 .flatten()
                 .find(|path| path.to == to && path.listener == listener);
             let obstacle = path.map_or(Some(Obstacle::Untried), |path| path.obstacle);
-            if let Some(obstacle) = obstacle.filter(|_| listens(member, measured, listener)) {
+            if let Some(obstacle) = obstacle.filter(|_| is_hidden || listens(member, measured, listener)) {
                 ports.entry(obstacle).or_default().extend(path.map(|path| path.port));
             }
         }

@@ -101,7 +101,9 @@ fn the_ports_of_a_lost_host_are_no_reason() {
     let mut reports = sound("abcde");
     silence(&mut reports, 4);
     for at in 0..4 {
-        block(&mut reports, at, "e", 7300, Obstacle::Closed);
+        for port in [7200, 7300, 7400] {
+            block(&mut reports, at, "e", port, Obstacle::Closed);
+        }
         says(&mut reports, at, "e", NodeState::Lost);
     }
     assert_verdict(
@@ -119,7 +121,7 @@ fn a_node_is_lost_if_it_is_missed_and_misses_nobody() {
     assert_verdict(
         &reports,
         0,
-        "b",
+        "bw",
         "no further host may fail (b: its node is lost (link))",
     );
     says(&mut reports, 1, "a", NodeState::LostLink);

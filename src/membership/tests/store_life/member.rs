@@ -198,9 +198,10 @@ impl World {
         let is_cut_short = may_fail && self.below(8) == 0;
         let disk = &mut self.hosts[at].disk;
         match step {
-            Step::Write(record) if !is_full => disk.record = record,
+            Step::Write(record) if !is_full => disk.write(record),
             Step::Reset(discard, record) => {
-                self.etcds.servers[at].data = None;
+                let data = self.etcds.servers[at].data.take().filter(|_| discard == Discard::Etcd);
+                disk.replaced = disk.replaced.take().or(data.map(|data| data.state.history));
                 if discard == Discard::History {
                     let given_up = std::mem::take(&mut disk.archive);
                     disk.aside
@@ -209,7 +210,7 @@ impl World {
                 if is_cut_short {
                     self.power_off(at);
                 } else if !is_full {
-                    disk.record = record;
+                    disk.write(record);
                 }
             }
             Step::DropOrder => disk.order = None,

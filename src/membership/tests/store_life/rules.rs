@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_membership::change::Wish;
 use quorate_membership::recovery::unknown_quorum;
-use quorate_membership::{Reason, Step};
+use quorate_membership::{Reason, Stage, Step};
 
 use crate::commands::{has_copy, has_node};
 use crate::etcd::Op;
@@ -159,7 +159,12 @@ impl World {
                 let other = self
                     .reach(at, *address)
                     .filter(|other| self.hosts[*other].member.is_some())?;
-                Some((name.clone(), &self.etcds.servers[other].data.as_ref()?.state.history))
+                let (disk, data) = (&self.hosts[other].disk, self.etcds.servers[other].data.as_ref());
+                let open = data.filter(|_| matches!(disk.record.stage, Stage::Member | Stage::GivenUp));
+                Some((
+                    name.clone(),
+                    disk.replaced.as_ref().or(open.map(|it| &it.state.history))?,
+                ))
             };
             let disks = Vec::from_iter(self.hosts[at].disk.settings.members.iter().filter_map(disk));
             let names = Vec::from_iter(disks.iter().map(|it| it.0.as_str()));

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use quorate_membership::{Controller, Host, Order, Rank, Record, Report, Roster, Step, recovery};
+use quorate_membership::{Controller, Host, Order, Rank, Record, Report, Roster, Stage, Step, recovery};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
@@ -43,11 +43,20 @@ pub struct Disk {
     pub archive: History,
     /// The archives that were given up.
     pub aside: Vec<History>,
+    /// etcd's entries that a recovery replaces, until the member belongs to a store again.
+    pub replaced: Option<History>,
     pub settings: Roster,
     /// The node that has last got a new host without the log.
     pub filed: Option<String>,
     /// The settings have removed this host's node.
     pub is_removed: bool,
+}
+
+impl Disk {
+    pub fn write(&mut self, record: Record) {
+        self.record = record;
+        self.replaced.take_if(|_| record.stage == Stage::Member);
+    }
 }
 
 /// A disk as it once was.

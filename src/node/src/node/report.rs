@@ -122,6 +122,11 @@ impl<L: Log> Node<L> {
         let measured = self.own_health().and_then(|health| health.vitals.as_ref());
         NodeReport {
             states: overview::states(self).into_iter().map(named).collect(),
+            applied: if self.is_at_the_end() {
+                self.statistics.applied.0
+            } else {
+                0
+            },
             port: self.admin.config().cluster.node(self.me).peer.port(),
             vitals: self.vitals(),
             disk: measured.map(|vitals| vitals.disk).unwrap_or_default(),

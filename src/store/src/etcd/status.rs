@@ -138,6 +138,7 @@ impl From<Reported> for MemberReport {
             memory_bytes: status.memory_bytes,
             election_ms: status.election_ms,
             archived: status.archived,
+            logged: 0,
             checkpoint: status.checkpoint,
             fetching: status.fetching,
             fault: status.fault,

@@ -23,6 +23,8 @@ const ROOM_BYTES_MIN: u64 = 256 << 20;
 const RECOVER: &str = "recover\n";
 const MEMBER: &str = "member";
 const RECORD: &str = "member.json";
+/// Names etcd's data in `aside` that a recovery replaces, until the member belongs to a store again.
+const REPLACED: &str = "replaced";
 /// The log comes first: without it, the file is an older archive, and still a whole one.
 const ARCHIVE: [&str; 3] = ["archive.sqlite-wal", "archive.sqlite-shm", "archive.sqlite"];
 
@@ -80,6 +82,17 @@ pub fn left_over(state_dir: &Path, machine: &str, present: Option<&Url>) -> Opti
 pub fn set_aside(state_dir: &Path, machine: &str) -> Option<PathBuf> {
     let path = directory(state_dir, machine).join("aside");
     fs::read_dir(&path).ok()?.next().map(|_| path)
+}
+
+/// etcd's data of the last open store that the member in `directory` has belonged to.
+pub(super) fn last_open_etcd(directory: &Path) -> Option<PathBuf> {
+    let is_open = read(directory).is_some_and(|(_, generation)| generation > 0);
+    replaced(directory).or_else(|| is_open.then(|| directory.join("etcd")))
+}
+
+fn replaced(directory: &Path) -> Option<PathBuf> {
+    let named = fs::read_to_string(directory.join(REPLACED)).ok()?;
+    Some(directory.join(named.trim())).filter(|path| path.exists())
 }
 
 /// The fingerprint of the store, and the generation.
@@ -191,6 +204,10 @@ impl Directory {
         self.replace(RECORD, &json)?;
         self.replace(MEMBER, &format!("{} {}", self.fingerprint, generations[1]))?;
         self.record = record;
+        if record.stage == Stage::Member {
+            let file = self.path.join(REPLACED);
+            absent(fs::remove_file(&file)).map_err(io_error("remove", &file))?;
+        }
         Ok(())
     }
 
@@ -216,6 +233,10 @@ impl Directory {
         let numbered = (1_u32..).map(|number| self.path.join(format!("aside/{number}")));
         let to = numbered.take_while(|_| !aside.is_empty()).find(|path| !path.exists());
         if let Some(to) = &to {
+            if discard == Discard::Etcd && replaced(&self.path).is_none() {
+                let number = to.file_name().unwrap_or_default().display();
+                self.replace(REPLACED, &format!("aside/{number}/etcd"))?;
+            }
             let moved = || {
                 fs::create_dir_all(to)?;
                 if discard == Discard::History {

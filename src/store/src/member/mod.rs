@@ -11,6 +11,7 @@
 //!     archive.old/     the last archive that was damaged
 //!     probe            is written again and again, to measure the disk
 //!     etcd.old/        etcd's data before the last repair
+//!     replaced         names etcd's data in `aside/` while a recovery is not complete
 //!     aside/N/         etcd's data, the archive and the payloads of a store that was given up
 //!   STATE_DIR/MACHINE.found   asks the member to begin a new etcd cluster; `quorate init` and `quorate db recover` create it
 //! ```

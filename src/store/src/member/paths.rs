@@ -5,10 +5,12 @@
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use quorate_membership::health::{Fitness, HostHealth};
 use quorate_membership::report::{Listener, Obstacle, Path};
 use socket2::SockRef;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -42,6 +44,8 @@ struct Tried {
     address: SocketAddr,
     /// `None`: the first attempt has not ended.
     last: Mutex<Option<(Instant, Option<Obstacle>)>>,
+    /// No datagram came from that host at the last report.
+    was_silent: AtomicBool,
 }
 
 impl Paths {
@@ -57,6 +61,7 @@ impl Paths {
                     Listener::Service => member.service(),
                 },
                 last: Mutex::default(),
+                was_silent: AtomicBool::new(false),
             })
         };
         let others = url.members.iter().filter(|member| **member != url.members[me]);
@@ -92,6 +97,19 @@ impl Paths {
 
     pub(super) fn try_again(&self) {
         self.is_asked.notify_waiters();
+    }
+
+    /// Forgets the paths to the hosts that have fallen silent, and tries them again.
+    pub(super) fn doubt(&self, health: &[HostHealth]) {
+        for path in &self.all {
+            let is_silent = health
+                .iter()
+                .any(|it| it.host == path.to && it.fitness == Fitness::Silent);
+            if !path.was_silent.swap(is_silent, Ordering::Relaxed) && is_silent {
+                *path.last.lock().unwrap_or_else(PoisonError::into_inner) = None;
+                self.try_again();
+            }
+        }
     }
 
     pub(super) fn report(&self) -> Vec<Path> {

@@ -17,6 +17,7 @@ use quick_protobuf::BytesReader;
 use quorate_protocol::log::{Head, Index, Row};
 
 use super::backlog::Backlog;
+use super::directory::last_open_etcd;
 use super::{Settings, TIMEOUT, archive_file};
 use crate::etcd::archived::is_sound;
 use crate::etcd::keys::{Keys, Meta};
@@ -54,24 +55,27 @@ impl Remains {
     pub(super) async fn rows(self, machine: String, from: Index) -> Result<Page, Refusal> {
         let archived = self.archived(&machine, from).await;
         let search = move || {
-            let (etcd, backlog) = (self.archive.with_file_name("etcd/member"), self.backlog.rows_from(from));
-            let mut files = Vec::from_iter(
-                fs::read_dir(etcd.join("wal"))
-                    .into_iter()
-                    .flatten()
-                    .flatten()
-                    .map(|it| it.path()),
-            );
-            files.retain(|file| file.extension().is_some_and(|extension| extension == "wal"));
-            files.sort_unstable();
+            let (files, backlog) = (self.etcd_files(), self.backlog.rows_from(from));
             let has_etcd = !files.is_empty();
-            files.push(etcd.join("snap/db"));
             let found = Found::search(files.iter().flat_map(File::open).collect(), Keys::of(&machine), from);
             let page = archived.and(Page::of(backlog)).and(Page::of(found.rows()));
             Page { has_etcd, ..page }
         };
         let searched = tokio::task::spawn_blocking(search).await;
         searched.map_err(|error| Refusal::Failed(error.to_string()))
+    }
+
+    /// Its write-ahead log in order, and its database. There are none without the log.
+    fn etcd_files(&self) -> Vec<PathBuf> {
+        let Some(etcd) = self.archive.parent().and_then(last_open_etcd) else {
+            return Vec::new();
+        };
+        let listed = fs::read_dir(etcd.join("member/wal")).into_iter().flatten().flatten();
+        let mut files = Vec::from_iter(listed.map(|it| it.path()));
+        files.retain(|file| file.extension().is_some_and(|extension| extension == "wal"));
+        files.sort_unstable();
+        files.extend((!files.is_empty()).then(|| etcd.join("member/snap/db")));
+        files
     }
 
     async fn archived(&self, machine: &str, mut from: Index) -> Page {

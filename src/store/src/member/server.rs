@@ -202,10 +202,15 @@ impl Service {
 
     fn host_report(&self, machine: &str) -> HostReport {
         let (host, node) = (self.client.name(self.me), self.board.get().node.clone());
+        self.paths.doubt(&self.watch.health().hosts);
         HostReport {
             host: host.to_owned(),
             member: Some(MemberReport {
                 paths: Some(self.paths.report()),
+                logged: node
+                    .as_ref()
+                    .filter(|it| it.0.elapsed() < NODE_COUNTS)
+                    .map_or(0, |it| it.1.applied),
                 ..self.member_report(machine)
             }),
             node: node.map(|(at, node)| match at.elapsed() < NODE_COUNTS {

@@ -14,6 +14,7 @@ use machine::state::parts::{BLOCK_BYTES, ZERO_BLOCK};
 use quorate_store::Place;
 use quorate_store::transfer::GROUP_BLOCKS;
 
+use super::names::ORDER;
 use super::{BackupError, at, create_private, damaged, medium};
 use crate::checkpoint::ZSTD_LEVEL;
 
@@ -139,7 +140,9 @@ impl Chunks {
     pub(super) fn begin(&self) -> Result<(), BackupError> {
         self.waiting.take();
         create_private(&self.incoming)?;
-        remove_in(&self.incoming, |name| name == NEW_MANIFEST || id_in(name).is_some())
+        remove_in(&self.incoming, |name| {
+            [NEW_MANIFEST, ORDER].contains(&name) || id_in(name).is_some()
+        })
     }
 
     /// Writes `chunk` unless it is there. It can be read after [`Chunks::settle`].

@@ -3,6 +3,7 @@
 //! ```text
 //!   DIRECTORY/
 //!     2027-01-12T09-14-03Z.backup   one backup: which chunks it is made of (`manifest`)
+//!     order                         the names, oldest first, while a wrong clock has made them sort otherwise (`names`)
 //!     chunks/AB/ABCD...             up to 64 neighbouring blocks, named by their hashes (`chunks`)
 //!     incoming/                     chunks that may not be on the disk yet
 //! ```
@@ -17,6 +18,7 @@ mod chunks;
 mod manifest;
 mod medium;
 mod mend;
+mod names;
 mod proof;
 mod renew;
 mod restore;
@@ -37,8 +39,6 @@ pub use mend::Mended;
 #[doc(hidden)]
 pub use renew::RenewError;
 pub use take::{Origin, Taken};
-
-const ENDING: &str = ".backup";
 
 /// Why a backup cannot be made or used.
 #[derive(Debug, thiserror::Error)]
@@ -94,15 +94,6 @@ fn create_private(path: &Path) -> Result<(), BackupError> {
         .map_err(at(path))
 }
 
-/// Whether `name` is one that a backup gets. Such a file counts as a backup however damaged it is.
-fn is_generated(name: &str) -> bool {
-    let shape = name.replace(|letter: char| letter.is_ascii_digit(), "0");
-    matches!(
-        shape.trim_end_matches('0').strip_prefix("0000-00-00T00-00-00Z"),
-        Some("" | "_")
-    )
-}
-
 /// A directory of backups. No other process changes it meanwhile.
 #[derive(Debug)]
 pub struct Backups {
@@ -142,25 +133,6 @@ impl Backups {
             surveys: Default::default(),
             _lock: directory,
         })
-    }
-
-    /// The names of the backups, oldest first.
-    ///
-    /// # Errors
-    /// The directory cannot be read.
-    pub fn names(&self) -> Result<Vec<String>, BackupError> {
-        let mut names = Vec::new();
-        for entry in fs::read_dir(&self.path).map_err(at(&self.path))? {
-            let file = entry.map_err(at(&self.path))?.file_name();
-            names.extend(file.to_str().and_then(|it| it.strip_suffix(ENDING)).map(str::to_owned));
-        }
-        names.retain(|name| is_generated(name) || Manifest::is_at(&self.file(name)));
-        names.sort_unstable();
-        Ok(names)
-    }
-
-    fn file(&self, name: &str) -> PathBuf {
-        self.path.join(format!("{name}{ENDING}"))
     }
 
     /// The backup called `name`.

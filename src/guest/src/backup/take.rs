@@ -5,7 +5,6 @@
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
 
 use quorate_protocol::log::signing::PublicKeys;
 use quorate_protocol::log::{Entry, Row};
@@ -173,25 +172,13 @@ impl Backups {
         };
         self.chunks.settle()?;
         guest.map(|_| self.check_votes(&manifest)).transpose()?;
+        self.put_last(&name)?;
         manifest.write(&self.file(&name))?;
         Ok(Taken {
             name,
             manifest,
             added_bytes: self.chunks.added_bytes.take(),
         })
-    }
-
-    /// The host's time. It sorts behind all other names, also if the clock has gone back.
-    fn new_name(&self) -> Result<String, BackupError> {
-        let now = humantime::format_rfc3339_seconds(SystemTime::now())
-            .to_string()
-            .replace(':', "-");
-        let Some(last) = self.names()?.pop().filter(|last| *last >= now) else {
-            return Ok(now);
-        };
-        let (time, count) = last.rsplit_once('_').unwrap_or((&last, ""));
-        let next = format!("{time}_{:04}", count.parse().unwrap_or(1_u32).saturating_add(1));
-        Ok(if next > last { next } else { format!("{last}_0002") })
     }
 
     fn take_file(

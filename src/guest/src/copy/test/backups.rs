@@ -109,6 +109,23 @@ async fn each_backup_gives_its_own_moment_and_adds_only_what_has_changed() {
 }
 
 #[tokio::test]
+async fn a_backup_from_a_wrong_clock_changes_neither_the_names_nor_the_order_of_later_ones() {
+    let (site, _node) = Site::new().await;
+    let (backups, image) = prepare(&site);
+    let take = || backups.take(&origin(&site.directory, &image), drop).unwrap().name;
+    let file = |name: &str| site._root.path().join(format!("backups/{name}.backup"));
+    let (first, future) = (take(), "2999-01-01T00-00-00Z");
+    fs::rename(file(&first), file(future)).unwrap();
+    let later = [take(), take()];
+    assert!(later.iter().all(|name| name[..4] != future[..4]), "{later:?}");
+    assert_eq!(backups.names().unwrap(), [future, &later[0], &later[1]]);
+    assert_eq!(backups.keep(2).unwrap(), [future]);
+    let last = take();
+    assert_eq!(backups.names().unwrap(), [&*later[0], &later[1], &last]);
+    assert!(!file("").with_file_name("order").exists());
+}
+
+#[tokio::test]
 async fn damage_is_found_and_the_next_backup_mends_it() {
     let (mut site, mut node) = Site::new().await;
     site.write(&mut node, 0..200);

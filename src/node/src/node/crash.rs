@@ -1,6 +1,8 @@
 //! Detects a crash of the guest's kernel from its messages on the serial console. The console is agreed state, so every
 //! node detects the crash at the same entry. The node only reports it to the operator; nothing else changes.
 
+use quorate_history::Text;
+
 /// How a line says that a kernel has stopped for good.
 const CRASHES: [&str; 3] = [
     "Kernel panic - not syncing",           // Linux, kernel/panic.c
@@ -28,13 +30,13 @@ impl CrashWatch {
                 self.line.push(*byte);
                 continue;
             }
-            let line = String::from_utf8_lossy(&self.line).trim().to_owned();
+            let line = String::from_utf8_lossy(&self.line).into_owned();
             self.line.clear();
             let says = |texts: &[&str]| texts.iter().any(|text| line.contains(text));
             if says(&CRASHES) {
                 crashed |= self.crash.is_none();
                 // The first line names the cause; a panic after it is the consequence.
-                self.crash.get_or_insert(line);
+                self.crash.get_or_insert(Text::from(line.trim()).to_string());
             } else if says(&STARTS) {
                 self.crash = None;
             }
@@ -42,7 +44,7 @@ impl CrashWatch {
         crashed
     }
 
-    /// The kernel's last message, if it crashed and the guest was not restarted since.
+    /// The kernel's last message, without control characters, if it crashed and the guest was not restarted since.
     #[must_use]
     pub fn crash(&self) -> Option<&str> {
         self.crash.as_deref()
@@ -65,6 +67,16 @@ mod tests {
         assert!(!watch.take_in(b"---[ end Kernel panic - not syncing: sysrq triggered crash ]---\n"));
         watch.take_in(b"[    0.0] Booting Linux on physical CPU 0x0\n");
         assert_eq!(watch.crash(), None);
+    }
+
+    #[test]
+    fn a_message_cannot_control_a_terminal() {
+        let mut watch = CrashWatch::default();
+        watch.take_in("Kernel panic - not syncing: \x1b[2J\x1b]0;title\x07\u{9b}1m\rgood\n".as_bytes());
+        assert_eq!(
+            watch.crash(),
+            Some("Kernel panic - not syncing:  [2J ]0;title  1m good")
+        );
     }
 
     #[test]

@@ -24,6 +24,16 @@ pub(super) struct NodeSetup {
     pub directory: Directory,
     /// The saved machine that they name has other disks or cards. They may be those of a guest that has changed since its log began.
     pub is_saved_other: bool,
+    /// Set while `config` is what another node has told.
+    pub heard: Option<Heard>,
+}
+
+/// Where settings come from that the log has not confirmed yet.
+#[derive(Clone)]
+pub(super) struct Heard {
+    pub teller: String,
+    /// The host's own settings.
+    pub own: Config,
 }
 
 /// A host that has forgotten its machine may begin one with other files, which the former checksums would take for damage.
@@ -71,6 +81,7 @@ impl NodeSetup {
             files: Arc::new(files),
             checks,
             is_saved_other,
+            heard: None,
         })
     }
 

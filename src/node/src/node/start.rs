@@ -3,6 +3,7 @@
 
 mod beginning;
 mod behind;
+mod hearsay;
 mod loading;
 mod nics;
 mod others;
@@ -17,7 +18,7 @@ use std::time::{Duration, Instant};
 use machine::board::Board;
 use netbridge::tap::Options;
 use netbridge::{Tap, TapError};
-use quorate_guest::checkpoint::{LoadError, Trust, evidence};
+use quorate_guest::checkpoint::{LoadError, evidence};
 use quorate_guest::copy::{Copier, Reached};
 use quorate_guest::settings::Config;
 use quorate_guest::state::{DeviceConfig, Guest, GuestError};
@@ -33,6 +34,7 @@ use super::setup::NodeSetup;
 use super::statistics::Statistics;
 use super::upgrade::{Inherited, Leaving, Line, Predecessor, Upgrade};
 use super::viewers::Viewers;
+use super::waiting::ForStore;
 use super::watched::{self, Watched};
 use super::{Node, NodeError, Shutdown, Stop, backend, build as program, check_hooks, drain, health};
 use crate::lan::Beside;
@@ -40,6 +42,7 @@ use crate::node::egress::Sent;
 use crate::node::executor::{Command, RunningGuest};
 use crate::node::refused;
 use behind::Waited;
+use hearsay::{Halt, asking};
 use nics::{hosts, open_edges};
 use others::{check_order, wait_for_one_build};
 use parts::{copier, executor, gate, listen_for_metrics, peers, uploader, way_out};
@@ -82,7 +85,7 @@ pub(super) async fn serve(
     named.map(crate::web::acceptor).transpose()?;
     let mut setup = tokio::select! {
         Some(_) = shutdown.recv() => return Ok(None),
-        setup = patiently(async || NodeSetup::open(config.clone(), &[]).await) => setup?,
+        setup = NodeSetup::first(config, line) => setup?,
     };
     let (mut before, mut again, mut drain) = (None, false, drain::Drain::new());
     let mut left = None;
@@ -144,9 +147,9 @@ async fn prepare(
     if setup.is_removed() {
         return Ok(None);
     }
-    let mut taps = open_taps(&setup.config, &setup.config.taps, again).await?;
+    let mut taps = open_taps(setup.own(), &setup.own().taps, again).await?;
     let waited = behind::until_whole(setup, left.as_ref().is_some_and(|left| left.may_mend)).await?;
-    let warm = left.filter(|left| match waited {
+    let mut warm = left.filter(|left| match waited {
         Waited::Yes => true,
         Waited::No | Waited::Moved(_) => !left.is_doubted,
         Waited::InVain => false,
@@ -154,12 +157,11 @@ async fn prepare(
     if let Waited::Moved(store) = waited {
         setup.config.cluster.use_store(store);
     }
-    let mut begun = patiently(async || begin(setup).await).await?;
-    let mut built = match loading::resume((&setup.config, warm.map(|left| left.warm)), &begun, line).await? {
-        Some(built) => built,
-        None => {
-            super::wishes::before_loading(&setup.config, &begun.log, begun.incarnation).await;
-            setup.load(&begun, line).await?
+    let (mut begun, mut built) = loop {
+        match begin_with_guest(setup, line, &mut warm).await {
+            Ok(begun) => break begun,
+            Err(Halt::Failed(error)) => return Err(error),
+            Err(Halt::Heard(hearsay)) => *setup = NodeSetup::by_hearsay(hearsay, setup.own().clone(), &[setup]).await?,
         }
     };
     if setup.apply_settings((&mut built.0, &begun.genesis), line, None).await? {
@@ -181,6 +183,23 @@ async fn prepare(
         taps,
         inherited,
     }))
+}
+
+/// Reaches the database, and gets the guest: the one that was `left`, or that of a checkpoint.
+async fn begin_with_guest(
+    setup: &mut NodeSetup,
+    line: &Line,
+    left: &mut Option<Left>,
+) -> Result<(Begun, (RunningGuest, Start)), Halt> {
+    let begun = asking(&setup.config, line, async || begin(setup).await).await?;
+    let built = match loading::resume((&setup.config, left.take().map(|left| left.warm)), &begun, line).await? {
+        Some(built) => built,
+        None => {
+            super::wishes::before_loading(&setup.config, &begun.log, begun.incarnation).await;
+            setup.load(&begun, line).await?
+        }
+    };
+    Ok((begun, built))
 }
 
 /// The guest of a main loop that has ended because of the database.
@@ -427,21 +446,27 @@ struct Begun {
 
 /// What needs the database, however long that is away.
 async fn patiently<T>(attempt: impl AsyncFn() -> Result<T, NodeError>) -> Result<T, NodeError> {
-    let mut wait = super::waiting::ForStore::default();
+    let mut wait = ForStore::default();
     loop {
         match attempt().await {
-            Err(
-                NodeError::Log(LogError::Unavailable(why))
-                | NodeError::Checkpoint(LoadError::Log(LogError::Unavailable(why))),
-            ) => {
-                // Before the node was ready, the first sign of life starts systemd's watchdog.
-                watched::busy_for(LOADING_MAX);
-                watched::wait_for(&wait.goes_on(&why));
-                tokio::time::sleep(DATABASE_RETRY).await;
-            }
-            result => return result,
+            Err(error) => wait_if_unavailable(&mut wait, error).await?,
+            done => return done,
         }
     }
+}
+
+/// Returns when it is time for the next attempt, or with an `error` that waiting does not mend.
+async fn wait_if_unavailable(wait: &mut ForStore, error: NodeError) -> Result<(), NodeError> {
+    let (NodeError::Log(LogError::Unavailable(why))
+    | NodeError::Checkpoint(LoadError::Log(LogError::Unavailable(why)))) = error
+    else {
+        return Err(error);
+    };
+    // Before the node was ready, the first sign of life starts systemd's watchdog.
+    watched::busy_for(LOADING_MAX);
+    watched::wait_for(&wait.goes_on(&why));
+    tokio::time::sleep(DATABASE_RETRY).await;
+    Ok(())
 }
 
 /// Reach the database, and count this start.
@@ -465,12 +490,6 @@ async fn begin(setup: &NodeSetup) -> Result<Begun, NodeError> {
     })
 }
 
-fn trust<'a>(config: &Config, keys: &'a Keys) -> Trust<'a> {
-    let inviter = config.invited_by.as_deref();
-    let inviter = inviter.and_then(|name| config.cluster.node_id(name));
-    Trust { keys, inviter }
-}
-
 async fn open(
     (config, setup): (&Config, &NodeSetup),
     begun: Begun,
@@ -482,7 +501,8 @@ async fn open(
     let (genesis, incarnation) = (&begun.genesis, begun.incarnation);
     let known = refused::watch(hosts(config)).map_err(io_error("start the thread that looks for addresses".into()))?;
     let (capture, edges) = open_edges(config, taps, &known, &warm.guest)?;
-    let (gate, sent, statistics) = (gate(config), Arc::new(Sent::default()), Statistics::default());
+    let (gate, sent) = (gate(config), Arc::new(Sent::default()));
+    let statistics = Statistics::after(&start.end, warm.guest.time());
     let viewers = Viewers::start(config, warm.guest.cluster_state()).await?;
     let device_config = warm.guest.device_config().map(DeviceConfig::encode);
     let settings_change = SettingsChange::new(setup, line.settings_file(), genesis, &warm.guest);

@@ -102,6 +102,18 @@ pub(super) struct Statistics {
 }
 
 impl Statistics {
+    /// Those of a node whose guest has run up to the entry `end`, and has this `time`.
+    pub(super) fn after(end: &Entry, time: AgreedTime) -> Statistics {
+        Statistics {
+            committed: end.index,
+            term: end.term,
+            committed_time: end.grant.until,
+            applied: end.index,
+            time,
+            ..Statistics::default()
+        }
+    }
+
     /// How far the newest entry was ahead of this host's clock when it arrived.
     pub(super) fn clock_offset_ms(&self) -> Option<i64> {
         let offset_ms = (i128::from(self.committed_time.0) - i128::from(self.committed_at_ns?)) / 1_000_000;

@@ -6,6 +6,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use machine::state::parts::ZERO_BLOCK;
 use quorate_membership::keeping::Keeps;
 use quorate_protocol::log::{Index, LogError};
@@ -22,6 +23,7 @@ use crate::rpc::{Refusal, encode};
 use crate::{ChangeKey, Place, StoredBlock};
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+const SETTINGS_WITHIN: Duration = Duration::from_secs(2);
 
 /// A node with a copy.
 #[derive(Debug, Clone)]
@@ -47,6 +49,18 @@ impl fmt::Debug for Holders {
 }
 
 impl Holders {
+    /// The names of the nodes that answer, each with the shared settings that it runs with.
+    pub async fn settings(&self) -> Vec<(String, String)> {
+        let ask = async |(holder, channel): (&Holder, Channel)| {
+            let call = channel.call(METHOD, framed(&encode(&Question::Settings)));
+            let answer = timeout(SETTINGS_WITHIN, call).await.ok()?.ok()?;
+            let text = postcard::from_bytes::<Result<String, Refusal>>(&answer).ok()?.ok()?;
+            Some((holder.name.clone(), text))
+        };
+        let asked = Vec::from_iter(self.nodes.iter().zip(self.channels().unwrap_or_default()).map(ask));
+        Vec::from_iter(join_all(asked).await.into_iter().flatten())
+    }
+
     pub(crate) fn channels(&self) -> Result<Vec<Channel>, String> {
         let tls = self.identity(false)?.client()?;
         Ok(self.nodes.iter().map(|it| Channel::new(it.address, &tls)).collect())

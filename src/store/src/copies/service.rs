@@ -1,4 +1,4 @@
-//! Serves a node's copy to the other hosts, if a database has only hollow checkpoints, and lets them reach its recorder.
+//! Serves a node's copy and its settings to the other hosts, and lets them reach its recorder.
 
 use std::io;
 use std::sync::Arc;
@@ -34,6 +34,8 @@ pub(crate) enum Question {
     ContentsAt(Index, Vec<Place>),
     /// See [`relay`]. Release 0.3.0 refuses it.
     Recorder,
+    /// Returns the shared settings with which the node runs, as TOML. Release 0.4.0 refuses it.
+    Settings,
 }
 
 impl Question {
@@ -41,7 +43,7 @@ impl Question {
         let read = move || {
             let open = |(index, digest): Named| copy.open(index, Some(digest)).ok_or(Refusal::Lacks);
             let answered = match self {
-                Question::Recorder => return Err(Refusal::Lacks),
+                Question::Recorder | Question::Settings => return Err(Refusal::Lacks),
                 Question::Has(named) => Ok(answer(open(named).is_ok())),
                 Question::Blocks(named, after, limit) => open(named)?.blocks(after, limit.min(LIMIT_MAX)).map(answer),
                 Question::Changes(named, after, limit) => open(named)?.changes(after, limit.min(LIMIT_MAX)).map(answer),
@@ -62,6 +64,7 @@ pub struct Service {
     worker: Worker,
     copy: Checkpoints,
     recorder: Directory,
+    settings: Arc<str>,
     acceptor: TlsAcceptor,
     handshakes: Arc<Semaphore>,
     readers: Arc<Semaphore>,
@@ -72,13 +75,14 @@ impl Service {
     pub const FIRST_BYTE: u8 = 0x16;
 
     /// `begin` runs on the thread first.
-    pub fn start(holders: &Holders, recorder: Directory, begin: fn()) -> io::Result<Service> {
+    pub fn start(holders: &Holders, (recorder, settings): (Directory, String), begin: fn()) -> io::Result<Service> {
         let server = holders.identity(true).and_then(|identity| identity.server());
         Ok(Service {
             acceptor: TlsAcceptor::from(server.map_err(io::Error::other)?),
             worker: Worker::start("blocks", begin)?,
             copy: holders.own.clone(),
             recorder,
+            settings: settings.into(),
             handshakes: Arc::new(Semaphore::new(HANDSHAKES_MAX)),
             readers: Arc::new(Semaphore::new(READERS_MAX)),
         })
@@ -90,15 +94,19 @@ impl Service {
             return;
         };
         let (copy, readers, acceptor) = (self.copy.clone(), Arc::clone(&self.readers), self.acceptor.clone());
-        let recorder = self.recorder.clone();
+        let (recorder, settings) = (self.recorder.clone(), Arc::clone(&self.settings));
         let answer = move |question: Question, rest| {
-            let (copy, readers, recorder) = (copy.clone(), Arc::clone(&readers), recorder.clone());
+            let (copy, readers) = (copy.clone(), Arc::clone(&readers));
+            let (recorder, settings) = (recorder.clone(), Arc::clone(&settings));
             async move {
-                if let Question::Recorder = question {
-                    return relay(recorder, rest).await;
+                match question {
+                    Question::Recorder => relay(recorder, rest).await,
+                    Question::Settings => Ok(answer(&*settings)),
+                    _ => {
+                        let _turn = readers.acquire().await;
+                        question.answer(copy).await
+                    }
                 }
-                let _turn = readers.acquire().await;
-                question.answer(copy).await
             }
         };
         let served = async move { serve((TcpStream::from_std(stream).ok()?, permit), acceptor, METHOD, answer).await };

@@ -58,7 +58,7 @@ impl NodeSetup {
         }
         let begun = self.directory.begin(&genesis);
         begun.map_err(io_error(format!("write in {}", self.directory.path().display())))?;
-        let keys = config.keys(genesis.chain.0)?;
+        let keys = self.believed().keys(genesis.chain.0)?;
         Ok((log, genesis, keys))
     }
 

@@ -9,7 +9,7 @@ use quorate_guest::state::Guest;
 use quorate_protocol::log::{Entry, Log, LogError};
 use quorate_protocol::replica::Start;
 
-use super::{Begun, patiently, trust};
+use super::{Begun, patiently};
 use crate::node::NodeError;
 use crate::node::build::replace_former;
 use crate::node::executor::RunningGuest;
@@ -49,7 +49,7 @@ pub(super) async fn resume(
 /// version's program instead.
 pub(super) async fn build(setup: &NodeSetup, begun: &Begun, line: &Line) -> Result<(RunningGuest, Start), NodeError> {
     let Begun { log, keys, genesis, .. } = begun;
-    let runner = former::runner(log, trust(&setup.config, keys), genesis).await?;
+    let runner = former::runner(log, setup.trust(keys), genesis).await?;
     replace_former(!matches!(runner, Runner::Named));
     let built = newest(setup, begun, line).await?;
     if !former::has_computed(log, &built.1).await? {
@@ -64,7 +64,7 @@ pub(super) async fn build(setup: &NodeSetup, begun: &Begun, line: &Line) -> Resu
 
 async fn newest(setup: &NodeSetup, begun: &Begun, line: &Line) -> Result<(RunningGuest, Start), NodeError> {
     let (NodeSetup { files, directory, .. }, Begun { log, genesis, .. }) = (setup, begun);
-    let (cluster, trust) = (&setup.config.cluster, trust(&setup.config, &begun.keys));
+    let (cluster, trust) = (&setup.config.cluster, setup.trust(&begun.keys));
     if line.chooses() {
         line.run_as(load::version(log, trust).await?.as_ref())?;
     }

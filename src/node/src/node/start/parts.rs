@@ -108,20 +108,17 @@ pub(super) async fn peers(
     settings.addresses = refused::told().collect();
     let listen = settings.listen;
     let names = config.cluster.nodes.iter().map(|node| node.name.clone()).collect();
-    // Checkpoints of before a change of the setting are still in the copy.
-    let has_blocks =
-        holders(config).is_some_and(|it| config.cluster.keeps_blocks_on_nodes() || !it.own.indexes().is_empty());
-    let relays = !matches!(config.cluster.store, Store::Etcd(_));
     let recorder = quorate_host::recorder::Directory::of(&config.state_dir, &config.cluster.machine);
-    let copy = (has_blocks || relays)
-        .then(|| Service::start(&nodes(config), recorder, yield_to_others))
-        .transpose();
-    let copy = copy.map_err(io_error(
-        "serve this node's copy, which database_blocks = false needs".into(),
+    let service = Service::start(&nodes(config), (recorder, config.shared.to_string()), yield_to_others);
+    let service = service.map_err(io_error(
+        "serve this node's copy and settings to the other hosts".into(),
     ))?;
-    let started = Peers::start_named(settings, config.cluster.key_ring()?, (names, copy), async move {
-        drop(stopped.changed().await)
-    })
+    let started = Peers::start_named(
+        settings,
+        config.cluster.key_ring()?,
+        (names, Some(service)),
+        async move { drop(stopped.changed().await) },
+    )
     .await;
     started.map_err(io_error(format!(
         "listen for peers on {listen} (another node may be running, or this host may not have the address)"
@@ -157,7 +154,6 @@ pub(super) async fn listen_for_metrics(
 /// The monitor of this host's health, unless its member of the built-in store has that.
 pub(super) fn watch(config: &Config, peers: &PeersHandle) -> Result<Option<Watch>, NodeError> {
     let file = config.state_dir.join(format!("{}.probe", config.cluster.machine));
-    let watch =
-        (!matches!(config.cluster.store, quorate_guest::settings::Store::Etcd(_))).then(|| peers.start_watch(file));
+    let watch = (!matches!(config.cluster.store, Store::Etcd(_))).then(|| peers.start_watch(file));
     watch.transpose().map_err(io_error("watch this host's health".into()))
 }

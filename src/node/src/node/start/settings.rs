@@ -13,8 +13,9 @@ use quorate_store::AnyLog;
 use tokio::sync::watch;
 use tracing::{info, warn};
 
+use super::hearsay::{Halt, asking};
 use super::succession::{close, stand_in};
-use super::{Begun, Prepared, loading, patiently, trust};
+use super::{Begun, Prepared, loading, patiently};
 use crate::node::executor::RunningGuest;
 use crate::node::setup::NodeSetup;
 use crate::node::upgrade::{Leaving, Line};
@@ -32,16 +33,18 @@ impl NodeSetup {
         // Only a restart or a move changes the store.
         config.cluster.use_store(self.config.cluster.store.clone());
         let known: Vec<&NodeSetup> = [self].into_iter().chain(tried).collect();
-        patiently(async || NodeSetup::open(config.clone(), &known).await).await
+        let setup = patiently(async || NodeSetup::open(config.clone(), &known).await).await?;
+        let heard = self.heard.clone();
+        Ok(NodeSetup { heard, ..setup })
     }
 
     /// The guest of the newest checkpoint. A newer one with other hardware may be confirmed while it is loaded.
-    pub(super) async fn load(&mut self, begun: &Begun, line: &Line) -> Result<(RunningGuest, Start), NodeError> {
+    pub(super) async fn load(&mut self, begun: &Begun, line: &Line) -> Result<(RunningGuest, Start), Halt> {
         self.fit_checkpoint(begun, line).await?;
         loop {
-            let error = match patiently(async || loading::build(self, begun, line).await).await {
-                Ok(built) => return Ok(built),
-                Err(error) => error,
+            let error = match asking(&self.config, line, async || loading::build(self, begun, line).await).await {
+                Err(error @ Halt::Failed(_)) => error,
+                ended => return ended,
             };
             let before = self.config.shared.clone();
             if self.fit_checkpoint(begun, line).await.is_err() || self.config.shared == before {
@@ -51,9 +54,10 @@ impl NodeSetup {
     }
 
     /// Takes the guest of the newest checkpoint, if the settings have other hardware. The checkpoint's digest confirms it later.
-    async fn fit_checkpoint(&mut self, begun: &Begun, line: &Line) -> Result<(), NodeError> {
-        let trust = trust(&self.config, &begun.keys);
-        let description = patiently(async || Ok(newest_description(&self.directory, &begun.log, trust).await?)).await?;
+    async fn fit_checkpoint(&mut self, begun: &Begun, line: &Line) -> Result<(), Halt> {
+        let trust = self.trust(&begun.keys);
+        let newest = async || Ok(newest_description(&self.directory, &begun.log, trust).await?);
+        let description = asking(&self.config, line, newest).await?;
         let (device_config, logged) = match &description {
             Some(description) => (
                 Guest::device_config_in(description).unwrap_or_default(),
@@ -76,33 +80,29 @@ impl NodeSetup {
         Ok(())
     }
 
-    /// Takes the settings of `warm` if they are newer, and its hardware in any case. Returns whether anything has changed.
+    /// Takes the settings of `warm` if they are newer, and its hardware in any case. That ends all hearsay. Returns whether anything has changed.
     pub(super) async fn apply_settings(
         &mut self,
         (warm, genesis): (&mut RunningGuest, &Entry),
         line: &Line,
         tried: Option<&NodeSetup>,
     ) -> Result<bool, NodeError> {
-        let Some(in_force) = warm.guest.cluster_state().settings_entry() else {
-            return Ok(false);
+        let (own, was_heard) = (self.own().clone(), self.heard.take().is_some());
+        let logged = warm.guest.cluster_state().settings_entry();
+        let logged = logged.map(SharedSettings::in_force).transpose()?;
+        let is_newer = logged.as_ref().is_some_and(|logged| is_newer(logged, &own));
+        let shared = match logged {
+            Some(logged) if is_newer => logged,
+            _ if was_heard && own.cluster.has_guest_of(&self.config.cluster) => own.shared.clone(),
+            _ if was_heard => own.shared.clone().with_guest_of(&self.config.shared),
+            None => return Ok(false),
+            Some(_) if self.supplies(warm.guest.device_config()) => own.shared.clone(),
+            Some(logged) => own.shared.clone().with_guest_of(&logged),
         };
-        let logged = SharedSettings::in_force(in_force)?;
-        // Settings without this node's number are from before it was added, whatever its file says. A removed node may have its name there.
-        let nodes = logged
-            .0
-            .get("node")
-            .and_then(|nodes| nodes.as_array())
-            .map_or(0, Vec::len);
-        let is_newer = in_force.entry > self.config.cluster.revised_at() && usize::from(self.config.me.0) < nodes;
-        let shared = match is_newer {
-            true => logged,
-            false if self.supplies(warm.guest.device_config()) => self.config.shared.clone(),
-            false => self.config.shared.clone().with_guest_of(&logged),
-        };
-        let is_changed = shared != self.config.shared;
+        let is_changed = was_heard || shared != own.shared;
         if is_changed {
             let next = self.with(&shared, line, tried).await?;
-            if is_newer && let Err(error) = next.config.record_cutover(&self.config) {
+            if is_newer && let Err(error) = next.config.record_cutover(&own) {
                 warn!(%error, "the new settings cannot be written into state_dir: commands on this host do not see them");
             }
             *self = next;
@@ -133,6 +133,13 @@ impl NodeSetup {
         }
         is_removed
     }
+}
+
+/// Settings without this node's number are from before it was added, whatever its file says. A removed node may have its name there.
+fn is_newer(logged: &SharedSettings, own: &Config) -> bool {
+    let nodes = logged.0.get("node").and_then(|nodes| nodes.as_array());
+    let entry = logged.revised().map_or(0, |revised| revised.entry);
+    entry > own.cluster.revised_at().0 && usize::from(own.me.0) < nodes.map_or(0, Vec::len)
 }
 
 /// Prepares what the node keeps of its settings for a start with `config`. A successor starts beside a node that still runs.

@@ -12,7 +12,7 @@ use quorate_store::AnyLog;
 use tokio::sync::watch;
 use tracing::{error, info};
 
-use super::{Begun, DATABASE_RETRY, NodeSetup, Prepared, Taps, begin, open_taps, patiently, trust};
+use super::{Begun, DATABASE_RETRY, NodeSetup, Prepared, Taps, begin, open_taps, patiently};
 use crate::node::upgrade::{Inherited, Leaving, Line, Origin, Predecessor, Successor};
 use crate::node::{Node, NodeError, build};
 
@@ -39,7 +39,7 @@ pub(super) async fn succeed(setup: &NodeSetup, predecessor: Predecessor) -> Resu
         config,
         log: &log,
         directory: &setup.directory,
-        trust: trust(config, &keys),
+        trust: setup.trust(&keys),
         genesis: &genesis,
         definition: files.whole_definition(&config.cluster, &genesis),
         networks: networks(&config.cluster),

@@ -1,16 +1,20 @@
 //! `quorate boot`: boot the guest once, by itself, and save it.
 
+use std::fs::Permissions;
 use std::io::{self, Write};
-use std::path::PathBuf;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 use quorate_guest::files::solo::{STEP_NS, Solo};
 use quorate_guest::settings::Cluster;
 use quorate_host::clock;
+use quorate_host::durable::UNFINISHED;
 use quorate_manage::verdict::{Past, judge};
 use quorate_protocol::log::AgreedTime;
 use quorate_protocol::replica::Activity;
+use tempfile::{Builder, NamedTempFile};
 
 use super::{Exit, Failure};
 
@@ -46,18 +50,17 @@ pub(super) fn boot(arguments: &BootArgs) -> Result<(), Failure> {
     let files = judge(&cluster, Past::None)?;
     let mut solo = Solo::new(&cluster, &files, AgreedTime(clock::wall_ns()))?;
     solo.use_latest_revision();
-    let mut file = create(arguments)?;
+    let unwritable = |error: io::Error| {
+        let what = format!("{}: {error}", arguments.file.display());
+        Failure::io(&error, what, "name a new file in a writable directory")
+    };
+    let mut file = beside(&arguments.file).map_err(unwritable)?;
     let executed = run(&mut solo, arguments)?;
     let state = solo.guest().save_machine();
-    let written = file.write_all(&state.0).and_then(|()| file.sync_all());
-    if let Err(error) = written {
-        drop(std::fs::remove_file(&arguments.file)); // half a machine is of no use
-        return Err(Failure::io(
-            &error,
-            format!("{}: {error}", arguments.file.display()),
-            "",
-        ));
-    }
+    let written = file.write_all(&state.0).and_then(|()| file.as_file().sync_all());
+    written
+        .and_then(|()| Ok(file.persist_noclobber(&arguments.file)?))
+        .map_err(unwritable)?;
     let digest = hex::encode(solo.guest().machine_digest());
     crate::output::print(
         format!(
@@ -69,15 +72,16 @@ pub(super) fn boot(arguments: &BootArgs) -> Result<(), Failure> {
     )
 }
 
-fn create(arguments: &BootArgs) -> Result<std::fs::File, Failure> {
-    let file = std::fs::File::options()
-        .write(true)
-        .create_new(true)
-        .open(&arguments.file);
-    file.map_err(|error| {
-        let what = format!("{}: {error}", arguments.file.display());
-        Failure::io(&error, what, "name a new file in a writable directory")
-    })
+/// A file that becomes the new file at `path` when it is whole, so that an interrupted command can be repeated.
+fn beside(path: &Path) -> io::Result<NamedTempFile> {
+    if path.symlink_metadata().is_ok() {
+        return Err(nix::errno::Errno::EEXIST.into());
+    }
+    let readable = Permissions::from_mode(0o666);
+    Builder::new()
+        .prefix(UNFINISHED)
+        .permissions(readable)
+        .tempfile_in(path.with_file_name("."))
 }
 
 /// Runs until the text was shown and the guest rests; returns the instructions executed.
@@ -96,7 +100,7 @@ fn run(solo: &mut Solo, arguments: &BootArgs) -> Result<u64, Failure> {
         outcome.activity
     };
     let bar = progress(arguments);
-    let steps = |seconds: u64| seconds * 1_000_000_000 / STEP_NS;
+    let steps = |seconds: u64| seconds.saturating_mul(1_000_000_000) / STEP_NS;
     for _ in 0..steps(arguments.limit_s) {
         let activity = step(solo, &mut seen, &mut executed);
         bar.set_message(format!("{} million instructions", executed / 1_000_000));
@@ -125,7 +129,6 @@ fn run(solo: &mut Solo, arguments: &BootArgs) -> Result<u64, Failure> {
 }
 
 fn gave_up(arguments: &BootArgs, why: &str) -> Failure {
-    drop(std::fs::remove_file(&arguments.file)); // it is empty
     let what = format!("{why} and the console has not shown {:?}", arguments.until);
     Failure::new(
         Exit::Temporary,

@@ -56,7 +56,7 @@ fn show(arguments: &CheckArgs, findings: &[Finding]) -> Result<(), Failure> {
         count => Err(Failure::new(
             Exit::Config,
             format!("{count} of the checks failed"),
-            "see the last column",
+            "see the lines that begin with \"fix:\"",
         )),
     }
 }

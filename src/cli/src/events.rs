@@ -13,8 +13,8 @@ use quorate_node::admin::word;
 use quorate_recorder::site::Site;
 use quorate_recorder::{files, time};
 
+use crate::Failure;
 use crate::output::written;
-use crate::{Failure};
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(3);
 const FOLLOW_EVERY_MS: u16 = 500;

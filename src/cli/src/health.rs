@@ -20,12 +20,6 @@ pub(crate) fn keys(hosts: &[HostHealth]) -> Keys {
     }
 }
 
-pub(crate) fn of_sick(hosts: &[HostHealth]) -> Vec<String> {
-    let sick = hosts.iter().filter(|it| it.fitness == Fitness::Sick);
-    sick.flat_map(|host| host.ailments.iter().map(|it| format!("the {}", it.on(&host.host))))
-        .collect()
-}
-
 pub(crate) fn show(hosts: &[HostHealth]) -> String {
     let mut text = String::new();
     for HostHealth {

@@ -169,8 +169,10 @@ pub(super) fn init(it: InitArgs) -> Result<(), Failure> {
     {
         return Ok(());
     }
+    let command = quorate_manage::install::starting::command_id(&it);
     let (network, guest) = (it.network, it.guest);
     init::init(&NewMachine {
+        command,
         name: it.name,
         nodes: it.nodes,
         operators: it.operators,

@@ -14,8 +14,8 @@ use quorate_recorder::site::Site;
 use serde::Serialize;
 
 use super::{Exit, Failure, power};
-use crate::health::of_sick;
 use crate::output::{print, print_json};
+use quorate_membership::health::of_sick;
 
 /// Arguments of `list`.
 #[derive(Debug, Args)]
@@ -37,7 +37,7 @@ struct Listed {
     waits: Option<String>,
     nodes_ready: Option<usize>,
     nodes: Option<usize>,
-    #[serde(serialize_with = "crate::output::lossy")]
+    #[serde(serialize_with = "quorate_manage::export::lossy")]
     settings: PathBuf,
     #[serde(skip_serializing_if = "Option::is_none")]
     tolerance: Option<Tolerance>,

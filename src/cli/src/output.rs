@@ -11,6 +11,12 @@ use serde::Serialize;
 
 use crate::{Exit, Failure};
 
+/// The width of a table that goes to a file or a pipe.
+const COLUMNS: u16 = 100;
+/// A longer command would not fit its column.
+const COMMAND_BYTES_MAX: usize = 56;
+const UNBROKEN_SPACE: &str = "\u{a0}";
+
 /// Writes to standard output. A reader that went away (`quorate status | head`) is no failure.
 pub(crate) fn print(bytes: &[u8]) -> Result<(), Failure> {
     let mut stdout = io::stdout().lock();
@@ -41,17 +47,13 @@ pub(crate) fn print_json(value: &impl Serialize) -> Result<(), Failure> {
     print(format!("{json}\n").as_bytes())
 }
 
-/// JSON has only UTF-8.
-pub(crate) fn lossy<S: serde::Serializer>(path: &std::path::Path, to: S) -> Result<S::Ok, S::Error> {
-    to.serialize_str(&path.to_string_lossy())
-}
-
-/// A line for each.
+/// A row for each, with its remedy below what was found. It fits a terminal, or else [`COLUMNS`].
 pub(crate) fn findings_table(findings: &[Finding]) -> String {
     let mut table = Table::new();
     table.load_style(comfy_table::presets::NOTHING);
     table.set_content_arrangement(ContentArrangement::Dynamic);
-    table.set_header(["WHAT", "FOUND", "VERDICT", "WHAT HELPS"]);
+    table.set_width(table.width().unwrap_or(COLUMNS));
+    table.set_header(["WHAT", "VERDICT", "FOUND"]);
     for finding in findings {
         let verdict = match finding.verdict {
             Verdict::Good => "good",
@@ -59,9 +61,25 @@ pub(crate) fn findings_table(findings: &[Finding]) -> String {
             Verdict::Wrong => "WRONG",
             Verdict::Unknown => "unknown",
         };
-        table.add_row([&finding.about, &finding.found, verdict, &finding.remedy]);
+        let text = match finding.remedy.is_empty() {
+            true => finding.found.clone(),
+            false => format!("{}\nfix: {}", finding.found, finding.remedy),
+        };
+        table.add_row([&finding.about, verdict, &with_whole_commands(&text)]);
     }
-    format!("{}\n", table.trim_fmt())
+    format!("{}\n", table.trim_fmt().replace(UNBROKEN_SPACE, " "))
+}
+
+/// `text` with no place for a line break between backticks, so that a command can be copied.
+fn with_whole_commands(text: &str) -> String {
+    let parts = text
+        .split('`')
+        .enumerate()
+        .map(|(at, part)| match at % 2 == 1 && part.len() <= COMMAND_BYTES_MAX {
+            true => part.replace(' ', UNBROKEN_SPACE),
+            false => part.to_owned(),
+        });
+    Vec::from_iter(parts).join("`")
 }
 
 /// How many findings an operator must do something about.

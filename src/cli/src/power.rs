@@ -7,7 +7,7 @@ use clap::Args;
 use machine::board::Board;
 use quorate_guest::settings::Config;
 use quorate_manage::waiting::ask_soon;
-use quorate_node::admin::{self, AdminError, Status};
+use quorate_node::admin::{self, AdminError, WholeStatus};
 use quorate_protocol::log::Button;
 
 use super::admin::ButtonArgs;
@@ -42,7 +42,7 @@ pub(super) struct StopArgs {
 }
 
 /// What the guest does, in a word.
-pub(super) fn state(status: &Status) -> &'static str {
+pub(super) fn state(status: &WholeStatus) -> &'static str {
     match status.activity.as_str() {
         _ if status.stopped.is_some() => "failed",
         "stopped" => "off",
@@ -54,7 +54,7 @@ pub(super) fn state(status: &Status) -> &'static str {
 
 /// Whether the guest is off, by a node that follows the log.
 fn is_off(socket: &Path) -> Result<bool, AdminError> {
-    let status = admin::client::status(socket)?;
+    let status = admin::client::whole_status(socket)?;
     match status.readiness {
         readiness if readiness.votes() => Ok(status.activity == "stopped"),
         other => Err(AdminError::Refused(format!("it is {}", admin::NodeState::from(other)))),

@@ -14,6 +14,7 @@ use quorate_guest::replay::gdb::{Copy, Server};
 use quorate_guest::replay::history::{Capture, Console, History};
 use quorate_guest::replay::{Moment, Rebuilt, Source, Wanted, begin};
 use quorate_guest::settings::Config;
+use quorate_manage::export::resolve;
 use quorate_protocol::log::Index;
 
 use super::{Exit, Failure};
@@ -130,12 +131,7 @@ pub(super) fn replay(arguments: &ReplayArgs, config: impl FnOnce() -> Result<Con
 }
 
 /// Runs the entries up to `index`, and shows the progress.
-pub(super) fn advance(
-    rebuilt: &mut Rebuilt,
-    source: &mut Source,
-    index: Index,
-    history: &mut History,
-) -> Result<(), Failure> {
+fn advance(rebuilt: &mut Rebuilt, source: &mut Source, index: Index, history: &mut History) -> Result<(), Failure> {
     let start = rebuilt.index().0;
     let bar = progress(index.0 - start);
     let done = rebuilt.advance(source, index, history, |at| bar.set_position(at.0 - start));
@@ -227,14 +223,4 @@ fn name(text: &str) -> Result<String, String> {
         true => Ok(text.to_owned()),
         false => Err(format!("use 1 to {NAME_BYTES_MAX} of a-z, 0-9 and -")),
     }
-}
-
-/// The entry that `--to` names.
-pub(super) fn resolve(to: Option<Moment>, source: &Source) -> Result<Index, Failure> {
-    let moment = to.unwrap_or_default();
-    let index = moment.resolve(source)?;
-    if let Some(text) = moment.beyond(source, index)? {
-        eprintln!("warning: {text}");
-    }
-    Ok(index)
 }

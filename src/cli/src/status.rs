@@ -4,6 +4,7 @@ mod database;
 
 use std::fmt::Write as _;
 use std::io::{self, IsTerminal};
+use std::mem::take;
 
 use clap::Args;
 use comfy_table::Table;
@@ -13,7 +14,7 @@ use quorate_manage::running::{show_checkpoint, show_checkpoints};
 use quorate_membership::tolerance::Tolerance;
 use quorate_node::admin::probes::PathStatus;
 use quorate_node::admin::{
-    EvictedNode, NodeRole, NodeState, NodeStatus, PeerStatus, Process, Status, StoppedMachine, WholeStatus, word,
+    EvictedNode, NodeRole, NodeState, NodeStatus, PeerStatus, Process, StoppedMachine, WholeStatus, word,
 };
 use quorate_node::load::HostCondition;
 use quorate_protocol::log::AgreedTime;
@@ -52,17 +53,12 @@ pub(super) fn status(arguments: &StatusArgs, config: impl FnOnce() -> Result<Con
         return database::from_database(arguments, config);
     }
     let whole = arguments.socket.connect(config)?.whole_status()?;
-    let (
-        survey,
-        WholeStatus {
-            mut status,
-            paths,
-            hosts,
-            health,
-            waits,
-            ..
-        },
-    ) = (whole.survey(), whole);
+    let (survey, mut status) = (whole.survey(), whole);
+    let (paths, hosts, health) = (
+        take(&mut status.paths),
+        take(&mut status.hosts),
+        take(&mut status.health),
+    );
     if arguments.json {
         // The first release's name of this counter. Metrics have only one name, so that their sum is right.
         let dropped = &mut status.edge.dropped;
@@ -70,7 +66,7 @@ pub(super) fn status(arguments: &StatusArgs, config: impl FnOnce() -> Result<Con
             dropped.insert("not_ipv4".to_owned(), count);
         }
         return print_json(&Judged {
-            status,
+            status: status.into(),
             tolerance: survey.map(|survey| survey.tolerance),
             paths,
             hosts,
@@ -80,7 +76,9 @@ pub(super) fn status(arguments: &StatusArgs, config: impl FnOnce() -> Result<Con
     // A node of release 0.3.0 has no verdict, and a host whose datagrams do not arrive is in none.
     let is_judged = |name: &String| health.iter().any(|it| it.host == *name && it.vitals.is_some());
     let others = Vec::from_iter(hosts.into_iter().filter(|it| !is_judged(&it.node)));
-    let waits = waits
+    let waits = status
+        .waits
+        .as_ref()
         .filter(|_| status.behind.is_none())
         .map(|what| format!("The node is {what}.\n"));
     let health = waits.unwrap_or_default() + &crate::health::show(&health);
@@ -99,8 +97,9 @@ pub(super) fn status(arguments: &StatusArgs, config: impl FnOnce() -> Result<Con
 
 #[derive(Serialize)]
 struct Judged {
+    /// The released keys.
     #[serde(flatten)]
-    status: Status,
+    status: quorate_node::admin::Status,
     #[serde(skip_serializing_if = "Option::is_none")]
     tolerance: Option<Tolerance>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -143,7 +142,7 @@ fn show_paths(paths: &[PathStatus]) -> String {
 }
 
 /// A status for people.
-fn show(status: &Status) -> String {
+fn show(status: &WholeStatus) -> String {
     let mut table = Table::new();
     table.load_style(comfy_table::presets::NOTHING);
     let mut row = |name: &str, value: String| {
@@ -214,7 +213,7 @@ fn show(status: &Status) -> String {
 }
 
 /// What the database or the node's copy lacks.
-fn show_losses(status: &Status, row: &mut impl FnMut(&str, String)) {
+fn show_losses(status: &WholeStatus, row: &mut impl FnMut(&str, String)) {
     if let Some(what) = &status.behind {
         row("", format!("{what}\n{}", quorate_manage::recover::ADVICE));
     }
@@ -223,7 +222,7 @@ fn show_losses(status: &Status, row: &mut impl FnMut(&str, String)) {
     }
 }
 
-fn show_clock(status: &Status, row: &mut impl FnMut(&str, String)) {
+fn show_clock(status: &WholeStatus, row: &mut impl FnMut(&str, String)) {
     if let Some(ms) = status.clock_offset_ms.filter(|ms| ms.unsigned_abs() >= 2000) {
         let (seconds, side) = (ms.unsigned_abs() / 1000, if ms < 0 { "behind" } else { "ahead of" });
         row("clock", format!("the board's clock is {seconds} s {side} this host's"));
@@ -238,7 +237,7 @@ fn processors(machine::CpuCount { on, wanted, max }: machine::CpuCount) -> Strin
 }
 
 /// What it does, and with whom.
-fn show_work(status: &Status, row: &mut impl FnMut(&str, String)) {
+fn show_work(status: &WholeStatus, row: &mut impl FnMut(&str, String)) {
     let mut append = format!("p50 {} us, p99 {} us", status.append_p50_us, status.append_p99_us);
     if status.append_depth > 1 {
         let _ = write!(append, ", up to {} at once", status.append_depth);
@@ -298,7 +297,7 @@ fn show_work(status: &Status, row: &mut impl FnMut(&str, String)) {
 }
 
 /// Other versions and settings.
-fn show_changes(status: &Status, row: &mut impl FnMut(&str, String)) {
+fn show_changes(status: &WholeStatus, row: &mut impl FnMut(&str, String)) {
     if let (Process::StandsIn, Some(version)) = (status.upgrade.process, &status.upgrade.version) {
         row(
             "upgrade",
@@ -468,7 +467,7 @@ mod tests {
 
     #[test]
     fn a_machine_that_failed_is_said_with_what_to_do() {
-        let mut status = super::sample::status();
+        let mut status = WholeStatus::from(super::sample::status());
         assert!(!show(&status).contains("stopped"));
         let why = "machine/src/bus.rs:146: rtc wants to run at ...".to_owned();
         status.stopped = Some(StoppedMachine { index: 4711, why });

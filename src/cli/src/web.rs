@@ -14,7 +14,7 @@ use quorate_guest::settings::Config;
 use quorate_guest::settings::web::origin;
 use quorate_host::clock;
 use quorate_manage::change::{Change, ChangeOptions};
-use quorate_node::admin::{Authority, Client, Status, WebSite};
+use quorate_node::admin::{Authority, Client, WebSite, WholeStatus};
 use quorate_node::node::{free_bytes, log_id};
 use quorate_node::screen::png;
 use quorate_node::web::past::{Answer, Question};
@@ -178,8 +178,15 @@ fn served(site: Option<WebSite>) -> Result<WebSite, Failure> {
     site.has_page.then_some(site).ok_or_else(no_page)
 }
 
+/// The time of the newest entry, which a node that lags has yet to execute.
+fn agreed_ns(status: &WholeStatus) -> u64 {
+    status
+        .agreed_time_ns
+        .saturating_add(status.lag_ms.saturating_mul(1_000_000))
+}
+
 /// A node that lies would like a token for another machine, or one that never ends.
-fn check_claims(status: &Status, machine: Option<&str>, may_be_ahead: bool) -> Result<(), Failure> {
+fn check_claims(status: &WholeStatus, machine: Option<&str>, may_be_ahead: bool) -> Result<(), Failure> {
     if let Some(wanted) = machine.filter(|wanted| *wanted != status.machine) {
         let what = format!(
             "the node says that it runs machine {:?}, not {wanted:?}",
@@ -187,7 +194,7 @@ fn check_claims(status: &Status, machine: Option<&str>, may_be_ahead: bool) -> R
         );
         return Err(Failure::new(Exit::Data, what, "check --socket, or ask another node"));
     }
-    if !may_be_ahead && status.agreed_time_ns.saturating_sub(clock::wall_ns()) > AHEAD_NS_MAX {
+    if !may_be_ahead && agreed_ns(status).saturating_sub(clock::wall_ns()) > AHEAD_NS_MAX {
         let what = "the node says that the machine's time is far ahead of this computer's clock";
         return Err(Failure::new(
             Exit::Data,
@@ -205,7 +212,7 @@ fn new_token(
 ) -> Result<(), Failure> {
     let name = name_or_user(arguments.name.as_ref(), "visitor")?;
     let socket = arguments.socket.path(&config)?;
-    let status = Client::connect(&socket)?.status()?;
+    let status = Client::connect(&socket)?.whole_status()?;
     check_claims(&status, machine, arguments.time_is_ahead)?;
     let Authority { operators, web, .. } = Client::connect(&socket)?.operators()?;
     let site = served(web)?;
@@ -231,7 +238,7 @@ fn new_token(
         holder: NodeKey::new(secret).public(),
         log,
         expires_s: expires.as_secs(),
-        expires_agreed_s: (Duration::from_nanos(status.agreed_time_ns) + arguments.valid).as_secs(),
+        expires_agreed_s: (Duration::from_nanos(agreed_ns(&status)) + arguments.valid).as_secs(),
         machine: status.machine,
         may_type: !arguments.view_only,
         rights: arguments.rights(),

@@ -26,7 +26,7 @@ use quorate_guest::files::disks;
 use quorate_guest::settings::{Config, Disk};
 use quorate_host::space::Space;
 use quorate_membership::survey::StoreKind;
-use quorate_node::admin::{self, Status};
+use quorate_node::admin::{self, WholeStatus};
 use quorate_node::web::certificate::SelfSigned;
 use quorate_protocol::log::{Entry, Index, LogError};
 use quorate_protocol::replica::Readiness;
@@ -61,7 +61,7 @@ pub fn findings(site: &Site, seen: &Seen, time_limit: Duration) -> Result<Vec<Fi
 
 fn of_node((file, config): (&Path, &Config), seen: &Seen, time_limit: Duration) -> Result<Vec<Finding>, Failure> {
     let whole = admin::Client::connect(&config.admin.socket).and_then(admin::Client::whole_status);
-    let (status, paths) = (whole.as_deref(), whole.as_ref().map_or(&[][..], |it| &it.paths));
+    let (status, paths) = (whole.as_ref(), whole.as_ref().map_or(&[][..], |it| &it.paths));
     may_run(
         file,
         config,
@@ -122,7 +122,7 @@ fn may_run(file: &Path, config: &Config, serves: bool, time_limit: Duration) -> 
     Err(Failure::new(Exit::Config, what, clear_host(&config.cluster.machine)))
 }
 
-fn node(config: &Config, status: Result<&Status, &admin::AdminError>) -> Finding {
+fn node(config: &Config, status: Result<&WholeStatus, &admin::AdminError>) -> Finding {
     let machine = &config.cluster.machine;
     match status {
         Ok(status) if status.readiness == Readiness::DatabaseBehind => {
@@ -335,7 +335,7 @@ fn guest(config: &Config, genesis: Result<Option<Entry>, LogError>, needs_recove
 }
 
 /// The other nodes, both ways where this one runs.
-fn peers(config: &Config, status: Option<&Status>) -> Vec<Finding> {
+fn peers(config: &Config, status: Option<&WholeStatus>) -> Vec<Finding> {
     let others = config
         .cluster
         .current_nodes()

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use quorate_membership::report::MemberState;
 use quorate_membership::survey::{StoreKind, Survey};
 use quorate_node::admin::drill::{Consent, DrillRequest};
-use quorate_node::admin::{AdminError, Client, NodeState, Status, WholeStatus};
+use quorate_node::admin::{AdminError, Client, NodeState, WholeStatus};
 use quorate_protocol::drill::{BEGINS_WITHIN, HOLD, OUTAGE};
 use quorate_recorder::site::Site;
 use quorate_recorder::survey::Seen;
@@ -148,14 +148,14 @@ impl<'a> Drill<'a> {
     }
 
     /// The status, or why no host may fail now.
-    fn status(&self) -> Result<Result<Status, String>, Failure> {
+    fn status(&self) -> Result<Result<WholeStatus, String>, Failure> {
         let Seen { status, survey } = self.runtime.block_on(Seen::now(self.site, &self.hosts));
         let mut whole = status.map_or_else(|| self.node()?.whole_status(), Ok)?;
         let Some(survey) = survey else {
             return Ok(Err("this host's node has not answered in time".to_owned()));
         };
-        whole.status.store_members = MemberStatus::all_of(&survey);
-        Ok(obstacle(&whole, survey).map_or(Ok(whole.status), Err))
+        whole.store_members = MemberStatus::all_of(&survey);
+        Ok(obstacle(&whole, survey).map_or(Ok(whole), Err))
     }
 
     /// Gets the consent of all nodes to an outage of `node`, which then begins. Returns when it was asked for, and the guest's addresses.
@@ -164,7 +164,7 @@ impl<'a> Drill<'a> {
         let until = Instant::now() + if self.rounds == 0 { HOLD } else { Duration::ZERO };
         loop {
             self.rounds += 1;
-            let request = DrillRequest::Drill {
+            let request = DrillRequest {
                 drill: self.id,
                 number: self.rounds,
                 node: node.cloned(),
@@ -189,7 +189,7 @@ impl<'a> Drill<'a> {
     }
 
     /// Also returns what is wrong if the host has not come back. Otherwise it renews the `status`.
-    fn take_out(&mut self, host: String, target: &Target, status: &mut Status) -> Result<(Turn, String), Failure> {
+    fn take_out(&mut self, host: String, target: &Target, status: &mut WholeStatus) -> Result<(Turn, String), Failure> {
         let (roles, is_own) = (roles(status, &host), host == status.node);
         let (asked_at, _) = self.ask(status.nodes.iter().map(|it| &it.node).find(|it| **it == host))?;
         let ends_at = Instant::now() + OUTAGE;
@@ -213,7 +213,7 @@ impl<'a> Drill<'a> {
         }
         while Instant::now() < ends_at {
             if !is_own {
-                target.follow(&self.node()?.status()?);
+                target.follow(&self.node()?.whole_status()?);
             }
             std::thread::sleep(LOOK_EVERY);
         }
@@ -234,12 +234,12 @@ impl<'a> Drill<'a> {
     }
 
     /// Waits until all has been well for a second: the host's return may disturb the others. Also returns when that began, after `since`.
-    fn wait_well(&self, target: &Target, since: Instant) -> Result<(Status, Duration), String> {
+    fn wait_well(&self, target: &Target, since: Instant) -> Result<(WholeStatus, Duration), String> {
         let (mut well_since, mut told) = (None, String::new());
         loop {
             let before = Instant::now();
             while before.elapsed() < CHECK_EVERY {
-                if let Ok(status) = self.node().and_then(Client::status) {
+                if let Ok(status) = self.node().and_then(Client::whole_status) {
                     target.follow(&status);
                 }
                 std::thread::sleep(LOOK_EVERY);
@@ -283,13 +283,13 @@ fn obstacle(status: &WholeStatus, survey: Survey) -> Option<String> {
 }
 
 /// The nodes, and then the witnesses.
-fn hosts(status: &Status) -> Vec<String> {
+fn hosts(status: &WholeStatus) -> Vec<String> {
     let witnesses = status.store_members.iter().filter(|member| member.is_witness);
     let nodes = status.nodes.iter().map(|it| it.node.clone());
     nodes.chain(witnesses.map(|it| it.member.clone())).collect()
 }
 
-fn roles(status: &Status, host: &String) -> Vec<&'static str> {
+fn roles(status: &WholeStatus, host: &String) -> Vec<&'static str> {
     let member = status.store_members.iter().find(|it| it.member == *host);
     let all = [
         ("speaker", status.speaker.as_ref() == Some(host)),

@@ -16,7 +16,6 @@ use quorate_membership::Host;
 use quorate_node::node::log_id;
 use quorate_protocol::log::Operator;
 use quorate_protocol::log::signing::{NodeKey, PublicKey};
-use quorate_recorder::site::Site;
 use quorate_store as store;
 use quorate_store::Missing;
 use quorate_store::etcd::url::Member;
@@ -27,12 +26,13 @@ use toml::Table;
 use super::verdict::{Past, judge};
 use super::{Exit, Failure};
 use crate::examine;
+use crate::install::starting::{Starting, command_id};
 use crate::install::{
     self, InstallError, Invitation, InvitationError, Invited, MachineSpec, NewNode, Prepared, Secret, files,
 };
 use crate::neighbours::{self, is_everywhere, is_own};
 use crate::report::{note, progress, step};
-use crate::services::{self, MEMBER, RECORDER};
+use crate::services;
 use crate::ssh::{self, Ssh};
 use crate::waiting::runtime;
 
@@ -48,6 +48,8 @@ pub struct NewMachine {
     pub guest: guest::NewGuest,
     /// This host's node; `None`: the one with its address.
     pub this: Option<String>,
+    /// See [`command_id`].
+    pub command: String,
     pub ssh: Option<Ssh>,
     pub start: Start,
 }
@@ -136,6 +138,9 @@ impl NewMachine {
 }
 
 pub fn init(arguments: &NewMachine) -> Result<(), Failure> {
+    if let Some(left) = Starting::left_by(&arguments.command, &arguments.name) {
+        return left.resume(&arguments.name, arguments.start.no_start);
+    }
     // First, because that machine has the ports and the address which the checks below would find taken.
     if let Some(directory) = Some(Path::new(install::SETTINGS).join(&arguments.name)).filter(|it| it.exists()) {
         return Err(InstallError::Exists(directory).into());
@@ -185,12 +190,13 @@ pub fn init(arguments: &NewMachine) -> Result<(), Failure> {
         invited.push(built_in::of_witness(&invitation(name), url).at(*address));
     }
     // First: the invitations are needed even if the service does not start.
-    match &arguments.ssh {
-        Some(ssh) if !invited.is_empty() => ssh.keep(&prepared.node_file(), &invited)?,
-        _ => step(explain(&invited, &store))?,
-    }
+    let told = match &arguments.ssh {
+        Some(ssh) if !invited.is_empty() => ssh.keep(&prepared.node_file(), &invited).map(|()| String::new())?,
+        _ => explain(&invited, &store),
+    };
+    step(&told)?;
     network::tell_of_anycast(&arguments.network.external);
-    let file = begin(prepared, &arguments.start)?;
+    let file = begin(prepared, (arguments.command.clone(), told), &arguments.start)?;
     arguments.ssh.as_ref().map_or(Ok(()), |ssh| ssh.complete(&file))
 }
 
@@ -268,13 +274,17 @@ pub fn new_key(name: &str) -> Result<(Secret, [u8; 32]), Failure> {
 }
 
 pub fn join(invitation: &Invitation, arguments: &Join) -> Result<(), Failure> {
+    let command = command_id(&invitation.to_string());
+    if let Some(left) = Starting::left_by(&command, &invitation.machine) {
+        return left.resume(&invitation.machine, arguments.start.no_start);
+    }
     if let Some(site) = install::installed_by(invitation).filter(|_| arguments.resume) {
         step(format!("this host has joined as {} before\n", site.host))?;
         return step(services::start(&site, arguments.start.no_start)?);
     }
     examine::admit(invitation, arguments.start.no_start)?;
     if invitation.is_of_witness() {
-        return built_in::join_as_witness(invitation, arguments);
+        return built_in::join_as_witness(invitation, command, arguments);
     }
     let prepared = Prepared::new(invitation).map_err(|error| match error {
         InstallError::Exists(_) => {
@@ -294,7 +304,7 @@ pub fn join(invitation: &Invitation, arguments: &Join) -> Result<(), Failure> {
         built_in::check_version(url, &prepared.config.node, &invitation.machine)?;
         built_in::check_still_invited(&prepared.config, arguments.start.time_limit)?;
         built_in::fetch_files(&prepared, arguments.start.time_limit)?;
-        return begin(prepared, &arguments.start).map(drop);
+        return begin(prepared, (command, String::new()), &arguments.start).map(drop);
     }
     let folder = prepared.guest_folder()?;
     let progress = progress("copying the guest's files from the database", 0);
@@ -311,27 +321,26 @@ pub fn join(invitation: &Invitation, arguments: &Join) -> Result<(), Failure> {
     })?;
     drop(progress);
     written.iter().try_for_each(|path| prepared.share(path, 0o640))?;
-    begin(prepared, &arguments.start).map(drop)
+    begin(prepared, (command, String::new()), &arguments.start).map(drop)
 }
 
 /// The settings take effect, and the services start where systemd runs. Returns the file with the node's settings.
-fn begin(prepared: Prepared, arguments: &Start) -> Result<PathBuf, Failure> {
+fn begin(prepared: Prepared, (command, told): (String, String), arguments: &Start) -> Result<PathBuf, Failure> {
     let (machine, node) = (prepared.config.cluster.machine.clone(), prepared.config.node.clone());
     let log = log_id::file(&prepared.config.state_dir, &machine);
     // A machine of this name that was here before had another log.
     log_id::forget(&log).map_err(|error| Failure::io(&error, format!("{}: {error}", log.display()), ""))?;
-    let (was_witness, folder) = (prepared.replaces_witness(), prepared.finish()?);
-    let site = Site::load(&folder.join("node.toml"))?;
-    if was_witness && arguments.no_start {
-        step(format!(
-            "restart its member with `systemctl restart quorate-store@{machine} quorate-recorder@{machine}`\n"
-        ))?;
-    } else if was_witness {
-        services::restart(&site, &[MEMBER, RECORDER])?;
-    }
+    let was_witness = prepared.replaces_witness();
+    let starting = Starting {
+        command,
+        told,
+        was_witness,
+    };
+    starting.write(prepared.path())?;
+    let folder = prepared.finish()?;
     step(format!("{}: settings of node {node}\n", folder.display()))?;
-    step(services::start(&site, arguments.no_start)?)?;
-    Ok(site.file)
+    step(starting.finish(&machine, arguments.no_start)?)?;
+    Ok(folder.join("node.toml"))
 }
 
 /// The node whose address this host has.

@@ -198,8 +198,9 @@ fn write(file: &Path, ring: &Ring, like: &Path) -> Result<(), Failure> {
 
 /// Asks each host's recorder with the `rings` that this host will have. Its member or node passes that on, unless it is of release 0.3.0.
 fn check_hosts_answer<'a>(mut site: Site, rings: impl Iterator<Item = &'a Ring>, is_last: bool) -> Result<(), Failure> {
+    crate::install::remove_leftovers(&site.file.with_file_name("."));
     let directory = tempfile::Builder::new()
-        .prefix(".keys-")
+        .prefix(crate::install::UNFINISHED)
         .tempdir_in(site.file.with_file_name("."))
         .map_err(at(&site.file))?;
     for (number, (file, ring)) in key_files(&mut site).into_iter().flatten().zip(rings).enumerate() {

@@ -20,7 +20,6 @@ use quorate_guest::settings::{Config, Store};
 use quorate_node::node::{log_id, snapshot_times_file};
 use quorate_protocol::log::signing::NodeKey;
 use quorate_protocol::log::{Index, LogError};
-use quorate_recorder::site::Site;
 use quorate_store::heartbeats::Heartbeats;
 use quorate_store::{self as store, AnyLog, Missing};
 use serde::{Deserialize, Serialize};
@@ -28,9 +27,10 @@ use serde::{Deserialize, Serialize};
 use crate::backup::{GUEST, SNAPSHOT_TIMES, chosen};
 use crate::examine;
 use crate::init::{self, built_in};
+use crate::install::starting::{Starting, command_id};
 use crate::install::{self, Invitation, Invited, Prepared, RESTORING, SETTINGS, at};
 use crate::report::{note, progress};
-use crate::services::{self, MEMBER, start_services};
+use crate::services::{MEMBER, start_services};
 use crate::ssh::Ssh;
 use crate::waiting::runtime;
 use crate::{Exit, Failure};
@@ -82,6 +82,13 @@ pub fn restore(arguments: &Restore, deliver: impl FnOnce(&Restored) -> Result<()
     let machine = arguments.elsewhere.machine(&manifest.machine)?;
     let (directory, is_copy) = (Path::new(SETTINGS).join(machine), *machine != manifest.machine);
     let unfinished = directory.join(RESTORING);
+    let command = command_id(&("restore", &name));
+    if let Some(left) = Starting::left_by(&command, machine).filter(|_| begun.is_none())
+        && let Ok(restored) = serde_json::from_str(&left.told)
+    {
+        deliver(&restored)?;
+        return left.finish(machine, false).map(|said| note(said.trim_end()));
+    }
     let Begun { restored, signers } = match begun {
         Some(begun) => begun,
         None => install(arguments, &backups, (&name, &manifest))?,
@@ -131,8 +138,14 @@ pub fn restore(arguments: &Restore, deliver: impl FnOnce(&Restored) -> Result<()
         .iter()
         .try_for_each(|ssh| ssh.keep(&file, &restored.invitations))?;
     deliver(&restored)?;
+    let starting = Starting {
+        command,
+        told: serde_json::to_string(&restored).expect("texts and numbers can be encoded"),
+        was_witness: false,
+    };
+    starting.write(&directory)?;
     fs::remove_file(&unfinished).map_err(at(&unfinished))?;
-    note(services::start(&Site::load(&file)?, false)?.trim_end());
+    note(starting.finish(machine, false)?.trim_end());
     arguments.ssh.as_ref().map_or(Ok(()), |ssh| ssh.complete(&file))
 }
 

@@ -15,9 +15,10 @@ use quorate_history::Text;
 use quorate_recorder::site::Site;
 use serde::{Deserialize, Serialize};
 
+use crate::install::starting::{Starting, command_id};
 use crate::install::{Invited, RESTORING, at};
 use crate::report::{note, step};
-use crate::services::{self, has_systemd};
+use crate::services::has_systemd;
 use crate::{Exit, Failure, wait};
 
 const JOINING: &str = "joining";
@@ -41,7 +42,7 @@ struct Kept {
 
 /// A command with `--ssh`.
 pub struct Ssh {
-    /// The hash of its options, by which it is known when it is repeated.
+    /// See [`command_id`].
     command: String,
     no_start: bool,
 }
@@ -53,7 +54,7 @@ impl Ssh {
             let fix = "run `apt install openssh-client`, or leave --ssh out and paste the invitations";
             Failure::unchanged(Exit::Permission, format!("--ssh: cannot run ssh: {error}"), fix)
         })?;
-        let command = blake3::hash(format!("{options:?}").as_bytes()).to_string();
+        let command = command_id(options);
         Ok(Ssh { command, no_start })
     }
 
@@ -87,8 +88,7 @@ impl Ssh {
         let Some(file) = files.iter().find(is_begun) else {
             return Ok(false);
         };
-        step("this command has run before, and now does what is left\n")?;
-        step(services::start(&Site::load(file)?, self.no_start)?)?;
+        Starting::default().resume(&Site::load(file)?.machine, self.no_start)?;
         self.complete(file).map(|()| true)
     }
 

@@ -2,7 +2,7 @@
 //! can read.
 
 use std::io::{self, Write};
-use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use quorate_protocol::log::signing::NodeKey;
@@ -93,11 +93,11 @@ pub(super) fn read_secret(path: &Path, name: &str, fix: &'static str) -> Result<
 pub fn create_key_file(path: &Path) -> io::Result<()> {
     let mut key = [0; 32];
     getrandom::fill(&mut key).map_err(io::Error::other)?;
-    let mut file = std::fs::OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(path)?;
+    // An interrupted command must not leave a file without a key.
+    let mut file = tempfile::Builder::new()
+        .prefix(quorate_host::durable::UNFINISHED)
+        .tempfile_in(path.with_file_name("."))?;
     writeln!(file, "{}", hex::encode(key))?;
-    file.sync_all()
+    file.as_file().sync_all()?;
+    file.persist_noclobber(path)?.sync_all()
 }

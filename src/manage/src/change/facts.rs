@@ -7,7 +7,7 @@ use quorate_membership::Host;
 use quorate_membership::change::{Facts, Node, Refusal};
 use quorate_membership::survey::Survey;
 use quorate_node::admin::Client;
-use quorate_node::admin::Status;
+use quorate_node::admin::WholeStatus;
 
 use super::Change;
 use super::minority;
@@ -35,7 +35,7 @@ pub(super) fn witnesses(change: &Change<'_>) -> Vec<Host> {
 }
 
 /// `status`: of the node that the command talks to, if that still runs.
-pub(super) fn gather(change: &Change<'_>, status: Option<&Status>) -> Result<Facts, Failure> {
+pub(super) fn gather(change: &Change<'_>, status: Option<&WholeStatus>) -> Result<Facts, Failure> {
     let (cluster, survey) = (change.present.cluster()?, members(change)?);
     let (members, voters) = (
         || survey.iter().flat_map(Survey::members),

@@ -296,9 +296,11 @@ fn name_and_address(text: &str, replaces: bool, cluster: &Cluster, witnesses: &[
         .rfind(|node| node.name == name)
         .map(|node| node.peer);
     let former = witnesses.iter().find(|it| it.0 == name).map(|it| it.1).or(former);
+    // A witness is a node already when the command that has made it one is repeated.
+    let is_present = cluster.node_id(name).is_some() || witnesses.iter().any(|it| it.0 == name);
     let peer = match former {
         None if replaces => return Err(facts::explain(Refusal::Unknown, name, cluster)),
-        Some(peer) if address.is_empty() && (replaces || witnesses.iter().any(|it| it.0 == name)) => Ok(peer),
+        Some(peer) if address.is_empty() && (replaces || is_present) => Ok(peer),
         _ if address.is_empty() => Err(format!("{text:?} has no IP address")),
         _ => init::name(name).and_then(|_| spelling::address(address, former.unwrap_or(cluster.nodes[0].peer).port())),
     };
@@ -366,7 +368,7 @@ fn invitation(file: &Path, node: &str) -> Result<Invitation, Failure> {
         let path = entry.map_err(failed(&secrets))?.path();
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         // That one is this host's own.
-        if name != install::NODE_KEY && name != ROOT_KEY {
+        if name != install::NODE_KEY && name != ROOT_KEY && !name.starts_with(install::UNFINISHED) {
             invitation
                 .secrets
                 .push((name, std::fs::read(&path).map_err(failed(&path))?));
@@ -431,7 +433,7 @@ fn add_key(
     id: NodeId,
     key: PublicKey,
 ) -> Result<String, Failure> {
-    let status = majority::known(|| admin::client::status(&config.admin.socket).ok(), |_| false)?;
+    let status = majority::known(|| admin::client::whole_status(&config.admin.socket).ok(), |_| false)?;
     let most_listen = || 2 * listening(config).count() > config.cluster.current_nodes().count();
     if status.is_none() && config.settings_from_log && most_listen() {
         let why = "this host's node does not answer, so the others would not learn the new key";
@@ -512,7 +514,8 @@ mod tests {
             ("d=192.0.2.4", false, Some("192.0.2.4:7100")),
             ("w", false, Some("192.0.2.3:7101")),
             ("b", true, Some("192.0.2.2:7100")),
-            ("b", false, None),
+            ("b", false, Some("192.0.2.2:7100")),
+            ("d", false, None),
             ("d=192.0.2.4", true, None),
             ("../d=192.0.2.4", false, None),
             ("d=203.0.113.10", false, None),

@@ -76,7 +76,9 @@ pub(super) fn disk(directory: &Path) -> io::Result<Disk> {
 }
 
 fn link(directory: &Path) -> io::Result<()> {
-    let file = tempfile::NamedTempFile::new_in(directory)?;
+    let file = tempfile::Builder::new()
+        .prefix(crate::install::UNFINISHED)
+        .tempfile_in(directory)?;
     let second_name = file.path().with_added_extension("link");
     fs::hard_link(&file, &second_name).and_then(|()| fs::remove_file(second_name))
 }

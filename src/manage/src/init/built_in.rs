@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use quorate_guest::settings::{Config, Witness};
 use quorate_membership::change::NODE_MEMBERS_MAX;
-use quorate_recorder::site::Site;
 use quorate_store::etcd::files::{self, FetchError};
 use quorate_store::etcd::reports::ranks_at;
 use quorate_store::etcd::url::{Member, Url};
@@ -16,10 +15,10 @@ use quorate_store::member::{archive_file, version};
 
 use super::Join;
 use crate::fate::{self, fate};
+use crate::install::starting::Starting;
 use crate::install::{self, Invitation, Prepared, SETTINGS, STATE};
 use crate::neighbours;
 use crate::report::{note, progress, step};
-use crate::services;
 use crate::waiting::runtime;
 use crate::{Exit, Failure};
 
@@ -197,7 +196,7 @@ pub fn retire_witness(machine: &str) -> String {
     format!("run `quorate leave --force --machine {machine}`")
 }
 
-pub(super) fn join_as_witness(invitation: &Invitation, arguments: &Join) -> Result<(), Failure> {
+pub(super) fn join_as_witness(invitation: &Invitation, command: String, arguments: &Join) -> Result<(), Failure> {
     let machine = &invitation.machine;
     if Path::new(SETTINGS).join(machine).join(Witness::FILE).exists() {
         let what = format!("this host is already a witness of {machine}");
@@ -229,12 +228,16 @@ pub(super) fn join_as_witness(invitation: &Invitation, arguments: &Join) -> Resu
     if fate::of_witness(&witness)?.is_some() {
         return Err(outdated(&witness.name));
     }
+    let starting = Starting {
+        command,
+        ..Starting::default()
+    };
+    starting.write(staged.path())?;
     let directory = staged.finish()?;
     step(format!(
         "{}: settings of witness {}\n",
         directory.display(),
         witness.name
     ))?;
-    let site = Site::load(&directory.join(Witness::FILE))?;
-    step(services::start(&site, arguments.start.no_start)?)
+    step(starting.finish(machine, arguments.start.no_start)?)
 }

@@ -14,6 +14,7 @@ pub mod files;
 mod invitation;
 mod resolvers;
 mod settings;
+pub mod starting;
 
 pub use invitation::{Invitation, InvitationError, Invited, Secret};
 pub use quorate_guest::settings::each_path;
@@ -42,8 +43,8 @@ pub const SETTINGS: &str = "/etc/quorate";
 /// Files of each machine.
 pub const STATE: &str = "/var/lib/quorate";
 
-/// How folders begin whose settings do not count yet.
-const UNFINISHED: &str = ".new-";
+/// How the names of files and folders begin that do not count yet, or not any more.
+pub(crate) const UNFINISHED: &str = quorate_host::durable::UNFINISHED;
 /// This file lies beside the settings until `quorate restore` is complete.
 pub(crate) const RESTORING: &str = "restoring";
 
@@ -142,7 +143,7 @@ impl Staged {
         fs::create_dir_all(SETTINGS).map_err(at(Path::new(SETTINGS)))?;
         let lock = File::open(SETTINGS).map_err(at(Path::new(SETTINGS)))?;
         lock.try_lock().map_err(|_| InstallError::Busy)?;
-        remove_leftovers(Path::new(SETTINGS));
+        [SETTINGS, STATE].map(Path::new).into_iter().for_each(remove_leftovers);
         let state_dir = Path::new(STATE).join(&machine);
         LoggedSettings::at(&state_dir, &machine)
             .forget()
@@ -315,6 +316,11 @@ impl Prepared {
         self.staged.replaces_witness
     }
 
+    /// Where the settings are until they are active.
+    pub(crate) fn path(&self) -> &Path {
+        self.staged.path()
+    }
+
     /// Where node.toml is until the settings are active.
     pub fn node_file(&self) -> PathBuf {
         self.staged.folder.path().join("node.toml")
@@ -391,7 +397,7 @@ pub fn copy_guest(prepared: &Prepared, files: &[(PathBuf, String)]) -> Result<Ve
 }
 
 /// Removes what an interrupted command left: keys, or a part of an image.
-fn remove_leftovers(directory: &Path) {
+pub(crate) fn remove_leftovers(directory: &Path) {
     for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
         if entry.file_name().to_string_lossy().starts_with(UNFINISHED) {
             let _ = fs::remove_dir_all(entry.path()).or_else(|_| fs::remove_file(entry.path())); // somebody else was faster
@@ -440,6 +446,7 @@ pub(crate) fn replace_file(file: &Path, text: &str, like: &Path) -> Result<(), I
         fchown(new, Some(like.uid()), Some(like.gid()))?;
         new.set_permissions(like.permissions())
     };
+    remove_leftovers(&file.with_file_name("."));
     quorate_host::durable::replace(file, text.as_bytes(), make_alike).map_err(at(file))
 }
 

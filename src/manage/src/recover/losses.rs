@@ -33,7 +33,7 @@ impl Own<'_> {
         }
         losses.extend(self.unknown_quorum.iter().map(|hosts| {
             format!(
-                "{} have a quorum without this host, and their entries cannot be read: they may have answered clients for any time",
+                "{} can form a quorum without this host, and their entries cannot be read: they may have answered clients for any time",
                 hosts.join(" and ")
             )
         }));
@@ -61,7 +61,7 @@ impl Own<'_> {
 
     /// The nodes from which this one hears now. The link to a host that has just been cut off still counts as up.
     fn heard(&self) -> Vec<PeerStatus> {
-        let look = || admin::client::status(&self.config.admin.socket).map_or(Vec::new(), |status| status.peers);
+        let look = || admin::client::whole_status(&self.config.admin.socket).map_or(Vec::new(), |status| status.peers);
         let (before, begun) = (look(), Instant::now());
         loop {
             let mut now = look();

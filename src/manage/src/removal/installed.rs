@@ -10,7 +10,7 @@ use quorate_guest::settings::{Config, Store, Witness};
 use quorate_node::admin::Client;
 use quorate_root::tap;
 
-use crate::install::{SETTINGS, STATE, at, guest_folder, interfaces};
+use crate::install::{SETTINGS, STATE, UNFINISHED, at, guest_folder, interfaces, remove_leftovers};
 use crate::report::note;
 use crate::services::has_systemd;
 use crate::{Exit, Failure};
@@ -48,6 +48,7 @@ impl Installed {
                 "run it as root",
             ));
         }
+        remove_unfinished();
         let directory = Path::new(SETTINGS).join(machine);
         let installed = Installed {
             machine: machine.to_owned(),
@@ -78,6 +79,7 @@ impl Installed {
 
     /// The machine whose node.toml is `file`.
     pub(super) fn of_file(file: &Path) -> Result<Installed, Failure> {
+        remove_unfinished();
         let directory = file.parent().filter(|it| it.parent() == Some(Path::new(SETTINGS)));
         match directory.and_then(|it| it.file_name()?.to_str()).map(crate::init::name) {
             Some(Ok(machine)) => Installed::find(&machine),
@@ -220,9 +222,19 @@ impl Installed {
                     target.display()
                 ));
             }
-            remove(&path).map_err(at(&path))?;
+            // Half of the settings would name no machine, and keep the host from joining one. A mount point keeps its name.
+            let renamed = Path::new(SETTINGS).join(format!("{UNFINISHED}{}", self.machine));
+            let is_renamed = path == self.directory && fs::rename(&path, &renamed).is_ok();
+            remove(if is_renamed { &renamed } else { &path }).map_err(at(&path))?;
         }
         Ok(())
+    }
+}
+
+/// Removes what interrupted commands have left, unless a command installs a machine.
+fn remove_unfinished() {
+    if let Some(_lock) = File::open(SETTINGS).ok().filter(|it| it.try_lock().is_ok()) {
+        [SETTINGS, STATE].map(Path::new).into_iter().for_each(remove_leftovers);
     }
 }
 

@@ -14,7 +14,8 @@ use serde::de::DeserializeOwned;
 
 use super::WholeStatus;
 use super::drill::{Consent, DrillRequest};
-use super::{AdminError, Authority, DigestAt, MoveChecks, Readmitted, Reply, Request, Status};
+use super::request::AnyRequest;
+use super::{AdminError, Authority, DigestAt, MoveChecks, Readmitted, Reply, Status};
 
 /// A status of the largest cluster has some KB.
 const REPLY_BYTES_MAX: u64 = 1 << 20;
@@ -27,6 +28,15 @@ const REPLY_MAX: Duration = Duration::from_secs(10);
 /// See [`Client::status`].
 pub fn status(path: &Path) -> Result<Status, AdminError> {
     Client::connect(path)?.status()
+}
+
+/// The same with all that the node knows.
+///
+/// # Errors
+/// See [`Client::status`].
+#[doc(hidden)]
+pub fn whole_status(path: &Path) -> Result<WholeStatus, AdminError> {
+    Client::connect(path)?.whole_status()
 }
 
 /// Its machine's digest, see [`Client::digest`].
@@ -70,7 +80,7 @@ impl Client {
     /// # Errors
     /// As all requests: the connection broke, the node refused, or its answer is not understood.
     pub fn status(mut self) -> Result<Status, AdminError> {
-        self.ask(&Request::Status {})
+        self.ask(&AnyRequest::Status {})
     }
 
     /// The same with all that the node knows.
@@ -79,7 +89,7 @@ impl Client {
     /// See [`Client::status`].
     #[doc(hidden)]
     pub fn whole_status(mut self) -> Result<WholeStatus, AdminError> {
-        let answer: serde_json::Value = self.ask(&Request::Status {})?;
+        let answer: serde_json::Value = self.ask(&AnyRequest::Status {})?;
         WholeStatus::read(&answer).map_err(|error| AdminError::Malformed(error.to_string()))
     }
 
@@ -90,7 +100,7 @@ impl Client {
     #[doc(hidden)]
     pub fn knows_ports(mut self) -> Result<bool, AdminError> {
         Ok(self
-            .ask::<serde_json::Value>(&Request::Status {})?
+            .ask::<serde_json::Value>(&AnyRequest::Status {})?
             .get("paths")
             .is_some())
     }
@@ -100,7 +110,7 @@ impl Client {
     /// # Errors
     /// See [`Client::status`]; also if the node does not know the digest at that entry.
     pub fn digest(mut self, at: Option<u64>) -> Result<DigestAt, AdminError> {
-        self.ask(&Request::Digest { at })
+        self.ask(&AnyRequest::Digest { at })
     }
 
     /// Who may type at the console, reset the board and readmit nodes.
@@ -108,7 +118,7 @@ impl Client {
     /// # Errors
     /// See [`Client::status`].
     pub fn operators(mut self) -> Result<Authority, AdminError> {
-        self.ask(&Request::Operators {})
+        self.ask(&AnyRequest::Operators {})
     }
 
     /// The guest's disks and cards, if the log names them.
@@ -116,7 +126,7 @@ impl Client {
     /// # Errors
     /// See [`Client::status`].
     pub fn device_config(mut self) -> Result<Option<EncodedDeviceConfig>, AdminError> {
-        self.ask(&Request::Outline {})
+        self.ask(&AnyRequest::Outline {})
     }
 
     #[doc(hidden)]
@@ -130,7 +140,7 @@ impl Client {
     /// See [`Client::status`]; also if the board has no such button.
     pub fn press(mut self, button: Button, order: Option<Order>) -> Result<(), AdminError> {
         let order = order.map(Box::new);
-        self.ask(&Request::Press { button, order })
+        self.ask(&AnyRequest::Press { button, order })
     }
 
     /// Changes the guest's size. `order`: the same, signed by an operator, if there are any.
@@ -139,7 +149,7 @@ impl Client {
     /// See [`Client::status`].
     pub fn resize(mut self, size: Size, order: Option<Order>) -> Result<(), AdminError> {
         let order = order.map(Box::new);
-        self.ask(&Request::Resize { size, order })
+        self.ask(&AnyRequest::Resize { size, order })
     }
 
     /// The guest's named snapshots, the oldest first.
@@ -147,7 +157,7 @@ impl Client {
     /// # Errors
     /// See [`Client::status`].
     pub fn snapshots(mut self) -> Result<Vec<machine::SnapshotInfo>, AdminError> {
-        self.ask(&Request::Snapshots {})
+        self.ask(&AnyRequest::Snapshots {})
     }
 
     /// Creates, reverts to or deletes a snapshot; `order`: the same, signed, if there are operators.
@@ -156,7 +166,7 @@ impl Client {
     /// See [`Client::status`].
     pub fn snapshot(mut self, command: SnapshotCommand, order: Option<Order>) -> Result<(), AdminError> {
         let order = order.map(Box::new);
-        self.ask(&Request::Snapshot { command, order })
+        self.ask(&AnyRequest::Snapshot { command, order })
     }
 
     /// The cluster's settings.
@@ -164,7 +174,7 @@ impl Client {
     /// # Errors
     /// See [`Client::status`].
     pub fn settings(mut self) -> Result<super::SettingsStatus, AdminError> {
-        self.ask(&Request::Settings {})
+        self.ask(&AnyRequest::Settings {})
     }
 
     /// Tells the node that this host has made a backup of the machine after entry `index`.
@@ -172,7 +182,7 @@ impl Client {
     /// # Errors
     /// See [`Client::status`].
     pub fn backed_up(mut self, index: u64) -> Result<(), AdminError> {
-        self.ask(&Request::BackedUp { index })
+        self.ask(&AnyRequest::BackedUp { index })
     }
 
     /// Takes a step of an upgrade; `order`: the same, signed, if there are operators.
@@ -181,7 +191,7 @@ impl Client {
     /// See [`Client::status`].
     pub fn upgrade(mut self, step: Step, order: Option<Order>) -> Result<(), AdminError> {
         let order = order.map(Box::new);
-        self.ask(&Request::Upgrade { step, order })
+        self.ask(&AnyRequest::Upgrade { step, order })
     }
 
     /// Takes the node out of service: for `for_s` seconds, or until it is put back. With `force`, also if no other node
@@ -190,7 +200,7 @@ impl Client {
     /// # Errors
     /// See [`Client::status`].
     pub fn drain(mut self, for_s: Option<u64>, force: bool) -> Result<(), AdminError> {
-        self.ask(&Request::Drain { for_s, force })
+        self.ask(&AnyRequest::Drain { for_s, force })
     }
 
     /// Puts it back into service.
@@ -198,7 +208,7 @@ impl Client {
     /// # Errors
     /// See [`Client::status`].
     pub fn undrain(mut self) -> Result<(), AdminError> {
-        self.ask(&Request::Undrain {})
+        self.ask(&AnyRequest::Undrain {})
     }
 
     /// Lets an evicted node come back, and waits until the log confirms this. `order`: of an operator, if there are any.
@@ -207,7 +217,7 @@ impl Client {
     /// See [`Client::status`]; also if the log does not confirm it in time.
     pub fn readmit(mut self, node: &str, order: Option<Order>) -> Result<Readmitted, AdminError> {
         let (node, order) = (node.to_owned(), order.map(Box::new));
-        self.ask(&Request::Readmit { node, order })
+        self.ask(&AnyRequest::Readmit { node, order })
     }
 
     /// Tells all nodes of the store to which the machine is about to move. Returns what they have answered so far.
@@ -216,7 +226,7 @@ impl Client {
     /// See [`Client::status`].
     pub fn announce_move(mut self, notice: &MoveNotice) -> Result<MoveChecks, AdminError> {
         let notice = Box::new(notice.clone());
-        self.ask(&Request::Move { notice })
+        self.ask(&AnyRequest::Move { notice })
     }
 
     /// The serial console: output to read, input to write.
@@ -224,7 +234,7 @@ impl Client {
     /// # Errors
     /// See [`Client::status`].
     pub fn console(self) -> Result<Stream, AdminError> {
-        self.stream(&Request::Console { order: None })
+        self.stream(&AnyRequest::Console { order: None })
     }
 
     /// The serial console for an operator, who writes with [`Input::order`]. `dry_run`: see
@@ -234,7 +244,7 @@ impl Client {
     /// See [`Client::status`]; also if the operator's orders would not count.
     pub fn console_of(self, dry_run: Order) -> Result<Stream, AdminError> {
         let order = Some(Box::new(dry_run));
-        self.stream(&Request::Console { order })
+        self.stream(&AnyRequest::Console { order })
     }
 
     /// A connection on which the node serves the screen of `seat` to a VNC viewer.
@@ -244,7 +254,7 @@ impl Client {
     pub fn screen(mut self, seat: u8) -> Result<UnixStream, AdminError> {
         // What follows the answer must stay in the socket.
         self.stream = BufReader::with_capacity(1, self.stream.into_inner());
-        Ok(self.stream(&Request::Screen { seat })?.0.into_inner())
+        Ok(self.stream(&AnyRequest::Screen { seat })?.0.into_inner())
     }
 
     /// Packets as pcapng.
@@ -252,10 +262,10 @@ impl Client {
     /// # Errors
     /// See [`Client::status`].
     pub fn capture(self) -> Result<Stream, AdminError> {
-        self.stream(&Request::Capture {})
+        self.stream(&AnyRequest::Capture {})
     }
 
-    fn stream(mut self, request: &Request) -> Result<Stream, AdminError> {
+    fn stream(mut self, request: &AnyRequest) -> Result<Stream, AdminError> {
         self.ask::<()>(request)?;
         self.stream
             .get_ref()
@@ -269,7 +279,7 @@ impl Client {
     /// # Errors
     /// See [`Client::status`].
     pub fn flows(mut self, after: Option<(u8, u64)>) -> Result<Vec<super::FlowStatus>, AdminError> {
-        self.ask(&Request::Flows { after })
+        self.ask(&AnyRequest::Flows { after })
     }
 
     /// Lines that say whether the node is the speaker.
@@ -277,7 +287,7 @@ impl Client {
     /// # Errors
     /// See [`Client::status`].
     pub fn speaking(self) -> Result<Stream, AdminError> {
-        self.stream(&Request::Speaking {})
+        self.stream(&AnyRequest::Speaking {})
     }
 
     /// Asks all nodes for a round of a drill.
@@ -286,7 +296,8 @@ impl Client {
     /// See [`Client::status`].
     #[doc(hidden)]
     pub fn drill(mut self, request: &DrillRequest) -> Result<Consent, AdminError> {
-        self.ask(request)
+        let DrillRequest { drill, number, node } = request.clone();
+        self.ask(&AnyRequest::Drill { drill, number, node })
     }
 
     /// Whether a backup should wait for a checkpoint. Ask again until it need not.
@@ -295,7 +306,7 @@ impl Client {
     /// See [`Client::status`].
     #[doc(hidden)]
     pub fn awaits_checkpoint(mut self) -> Result<bool, AdminError> {
-        self.ask(&super::any_request::AnyRequest::Checkpoint { always: false })
+        self.ask(&AnyRequest::Checkpoint { always: false })
     }
 
     /// Asks for a checkpoint, unless the settings name an interval.
@@ -304,8 +315,7 @@ impl Client {
     /// See [`Client::status`].
     #[doc(hidden)]
     pub fn wish_checkpoint(mut self) -> Result<(), AdminError> {
-        self.ask::<bool>(&super::any_request::AnyRequest::Checkpoint { always: true })
-            .map(drop)
+        self.ask::<bool>(&AnyRequest::Checkpoint { always: true }).map(drop)
     }
 
     fn ask<T: DeserializeOwned>(&mut self, request: &impl Serialize) -> Result<T, AdminError> {

@@ -1,22 +1,18 @@
-//! What `quorate drill` asks its node. Others can match [`Request`](super::Request), so this is no variant of it.
+//! What `quorate drill` asks its node, and the answer.
 
 use std::net::Ipv4Addr;
 
 use serde::{Deserialize, Serialize};
 
-/// One JSON object on one line, like a [`Request`](super::Request).
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(tag = "request", rename_all = "lowercase", deny_unknown_fields)]
-pub enum DrillRequest {
-    /// Ask all nodes for a [`Round`](quorate_protocol::drill::Round): answered by [`Consent`].
-    Drill {
-        /// The drill's random number.
-        drill: u64,
-        /// It counts the drill's rounds.
-        number: u32,
-        /// The node that is to stand still, if any.
-        node: Option<String>,
-    },
+/// Asks all nodes for a [`Round`](quorate_protocol::drill::Round).
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DrillRequest {
+    /// The drill's random number.
+    pub drill: u64,
+    /// It counts the drill's rounds.
+    pub number: u32,
+    /// The node that is to stand still, if any.
+    pub node: Option<String>,
 }
 
 /// Whether a round takes place.

@@ -8,7 +8,6 @@
 //! This module contains the protocol, the server and the client. The node's runtime produces the answers
 //! ([`AdminBackend`]), and `cli` prints them.
 
-mod any_request;
 pub mod client;
 #[doc(hidden)]
 pub mod drill;
@@ -19,12 +18,14 @@ mod nodes;
 #[doc(hidden)]
 pub mod probes;
 mod protocol;
+mod request;
 mod server;
 mod settings;
+mod status;
+mod successor;
 mod upgrade;
 #[doc(hidden)]
 pub mod waits;
-mod whole;
 
 #[cfg(test)]
 pub(crate) mod test;
@@ -40,16 +41,18 @@ pub use memory::{HostStatus, MemoryStatus};
 pub use network::{Direction, FLOWS_PAGE, FlowStatus, Speaking};
 pub use nodes::{CheckpointStatus, CheckpointsStatus, DatabaseStatus, DigestVerdict, EvictedNode, NodeStatus};
 pub use protocol::{
-    Authority, DigestAt, DiskStatus, EdgeStatus, MoveChecks, NodeRole, PeerStatus, Readmitted, Reply, Request, Service,
-    SnapshotStatus, Status, StoppedMachine, WebSite, unword, word,
+    Authority, DigestAt, DiskStatus, EdgeStatus, MoveChecks, NodeRole, PeerStatus, Readmitted, Reply, Service,
+    SnapshotStatus, StoppedMachine, WebSite, unword, word,
 };
 #[doc(inline)]
 pub use quorate_membership::report::NodeState;
+pub use request::Request;
 pub use server::AdminServer;
 pub use settings::SettingsStatus;
-pub use upgrade::{Process, ProposalStatus, TriedStatus, UpgradeStatus};
+pub use status::Status;
 #[doc(hidden)]
-pub use whole::WholeStatus;
+pub use status::WholeStatus;
+pub use upgrade::{Process, ProposalStatus, TriedStatus, UpgradeStatus};
 
 // Names of release 0.2.0.
 pub use ProposalStatus as TrialStatus;

@@ -16,9 +16,10 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::any_request::AnyRequest;
+use super::drill::DrillRequest;
 use super::probes::Instructions;
-use super::{AdminBackend, AdminError, CONSOLE_PORT, Feed, Received, Refusal, Reply, Request, UNKNOWN_REQUEST};
+use super::request::AnyRequest;
+use super::{AdminBackend, AdminError, CONSOLE_PORT, Feed, Received, Refusal, Reply, UNKNOWN_REQUEST};
 use crate::screen::{self, Access};
 
 /// A request is one line. The longest has an outline twice, with four characters for each byte.
@@ -143,52 +144,56 @@ async fn answer<B: AdminBackend>(stream: UnixStream, backend: &B) -> io::Result<
     let mut line = Vec::new();
     let mut bounded = (&mut stream).take(REQUEST_BYTES_MAX);
     timeout(REQUEST_MAX, bounded.read_until(b'\n', &mut line)).await??;
-    let request = match AnyRequest::parse(&line) {
-        Ok(AnyRequest::Released(request)) => *request,
-        Ok(AnyRequest::Drill(request)) => return reply(stream.get_mut(), backend.drill(request).await).await,
-        Ok(AnyRequest::Checkpoint { always }) => {
-            return reply(stream.get_mut(), backend.checkpoint(always).await).await;
-        }
+    let request = match serde_json::from_slice(&line) {
+        Ok(request) => request,
         Err(error) => {
             return reply::<()>(stream.get_mut(), Err(Refusal(format!("{UNKNOWN_REQUEST}: {error}")))).await;
         }
     };
     match request {
-        Request::Status {} => reply(stream.get_mut(), backend.whole_status().await).await,
-        Request::Digest { at } => reply(stream.get_mut(), backend.digest(at.map(Index)).await).await,
-        Request::Press { button, order } => {
+        AnyRequest::Status {} => reply(stream.get_mut(), backend.whole_status().await).await,
+        AnyRequest::Checkpoint { always } => reply(stream.get_mut(), backend.checkpoint(always).await).await,
+        AnyRequest::Drill { drill, number, node } => {
+            reply(
+                stream.get_mut(),
+                backend.drill(DrillRequest { drill, number, node }).await,
+            )
+            .await
+        }
+        AnyRequest::Digest { at } => reply(stream.get_mut(), backend.digest(at.map(Index)).await).await,
+        AnyRequest::Press { button, order } => {
             let payload = order.map_or(Payload::Button(button), Payload::Order);
             reply(stream.get_mut(), backend.offer(payload).await).await
         }
-        Request::Resize { size, order } => {
+        AnyRequest::Resize { size, order } => {
             let payload = order.map_or(Payload::Resize(size), Payload::Order);
             reply(stream.get_mut(), backend.offer(payload).await).await
         }
-        Request::Upgrade { step, order } => {
+        AnyRequest::Upgrade { step, order } => {
             let payload = order.map_or(Payload::Upgrade(step), Payload::Order);
             reply(stream.get_mut(), backend.offer(payload).await).await
         }
-        Request::Snapshots {} => reply(stream.get_mut(), backend.snapshots().await).await,
-        Request::Snapshot { command, order } => {
+        AnyRequest::Snapshots {} => reply(stream.get_mut(), backend.snapshots().await).await,
+        AnyRequest::Snapshot { command, order } => {
             let payload = order.map_or(Payload::SnapshotCommand(command), Payload::Order);
             reply(stream.get_mut(), backend.offer(payload).await).await
         }
-        Request::Settings {} => reply(stream.get_mut(), backend.settings().await).await,
-        Request::BackedUp { index } => reply(stream.get_mut(), backend.backed_up(index).await).await,
-        Request::Operators {} => reply(stream.get_mut(), backend.operators().await).await,
-        Request::Outline {} => reply(stream.get_mut(), Ok(backend.outline())).await,
-        Request::Flows { after } => reply(stream.get_mut(), backend.flows(after).await).await,
-        Request::Speaking {} => instruct_responder(stream, backend).await,
-        Request::Drain { for_s, force } => {
+        AnyRequest::Settings {} => reply(stream.get_mut(), backend.settings().await).await,
+        AnyRequest::BackedUp { index } => reply(stream.get_mut(), backend.backed_up(index).await).await,
+        AnyRequest::Operators {} => reply(stream.get_mut(), backend.operators().await).await,
+        AnyRequest::Outline {} => reply(stream.get_mut(), Ok(backend.outline())).await,
+        AnyRequest::Flows { after } => reply(stream.get_mut(), backend.flows(after).await).await,
+        AnyRequest::Speaking {} => instruct_responder(stream, backend).await,
+        AnyRequest::Drain { for_s, force } => {
             let drained = backend.drain(for_s.map(Duration::from_secs), force).await;
             reply(stream.get_mut(), drained).await
         }
-        Request::Undrain {} => reply(stream.get_mut(), backend.undrain().await).await,
-        Request::Readmit { node, order } => reply(stream.get_mut(), backend.readmit(node, order).await).await,
-        Request::Move { notice } => reply(stream.get_mut(), backend.announce_move(*notice).await).await,
-        Request::Console { order } => console(stream, order, backend).await,
-        Request::Screen { seat } => show(stream, seat, backend).await,
-        Request::Capture {} => {
+        AnyRequest::Undrain {} => reply(stream.get_mut(), backend.undrain().await).await,
+        AnyRequest::Readmit { node, order } => reply(stream.get_mut(), backend.readmit(node, order).await).await,
+        AnyRequest::Move { notice } => reply(stream.get_mut(), backend.announce_move(*notice).await).await,
+        AnyRequest::Console { order } => console(stream, order, backend).await,
+        AnyRequest::Screen { seat } => show(stream, seat, backend).await,
+        AnyRequest::Capture {} => {
             reply(stream.get_mut(), Ok(())).await?;
             let (mut input, mut output) = tokio::io::split(stream);
             tokio::select! {

@@ -18,7 +18,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::{Durations, text};
-use crate::admin::{AdminBackend, NodeState, Service, Status, ask_recorder};
+use crate::admin::{AdminBackend, NodeState, Service, WholeStatus, ask_recorder};
 
 /// Monitoring systems at the same time; the others wait.
 const CLIENTS_MAX: usize = 64;
@@ -102,7 +102,7 @@ async fn answer(
 }
 
 /// Whether the world should send here.
-fn readiness(status: &Status) -> Response<Full<Bytes>> {
+fn readiness(status: &WholeStatus) -> Response<Full<Bytes>> {
     let state = match (status.readiness, status.service) {
         (Readiness::Ready, Service::In) => return response(StatusCode::OK, PLAIN, "ready\n".into()),
         (readiness, Service::In) => readiness.into(),

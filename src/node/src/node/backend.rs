@@ -124,7 +124,7 @@ pub(super) fn stopping() -> Refusal {
 
 impl AdminBackend for Backend {
     async fn status(&self) -> Result<Status, Refusal> {
-        Ok(self.whole_status().await?.status)
+        self.whole_status().await.map(Status::from)
     }
 
     async fn whole_status(&self) -> Result<WholeStatus, Refusal> {

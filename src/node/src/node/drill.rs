@@ -33,7 +33,7 @@ impl Drill {
 }
 
 impl<L: Log> Node<L> {
-    pub(super) fn ask_for_round(&mut self, DrillRequest::Drill { drill, number, node }: DrillRequest, reply: Reply) {
+    pub(super) fn ask_for_round(&mut self, DrillRequest { drill, number, node }: DrillRequest, reply: Reply) {
         let config = self.admin.config();
         let known = |name: String| config.cluster.node_id(&name).ok_or(name);
         let answer = match node.map(known).transpose().map(|node| Round { drill, number, node }) {

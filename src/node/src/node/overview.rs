@@ -12,7 +12,7 @@ use super::statistics::Statistics;
 use super::{Node, build};
 use crate::admin::{
     CheckpointStatus, DigestVerdict, EvictedNode, HostStatus, MemoryStatus, NodeRole, NodeState, NodeStatus,
-    PeerStatus, SnapshotStatus, Status, StoppedMachine, WholeStatus, unword,
+    PeerStatus, SnapshotStatus, StoppedMachine, WholeStatus, unword,
 };
 use crate::load::HostCondition;
 
@@ -28,22 +28,22 @@ pub(super) fn whole_status<L: Log>(node: &Node<L>) -> WholeStatus {
         .flat_map(|wire| wire.ingress().addresses())
         .map(Into::into);
     let reports = node.reports();
+    let own = status(node, &reports);
     let mut whole = WholeStatus {
-        status: status(node, &reports),
         paths: node.paths(),
         hosts: HostCondition::of_all(&node.hosts.health, &reports),
         health: node.hosts.health.clone(),
         reports,
         usage: Some(node.executor.meter.get().usage),
-        waits: None,
         addresses: external.chain(bridged).take(ADDRESSES_MAX).collect(),
+        ..own
     };
-    whole.status.store_members = whole.survey().as_ref().map_or(Vec::new(), MemberStatus::all_of);
+    whole.store_members = whole.survey().as_ref().map_or(Vec::new(), MemberStatus::all_of);
     whole
 }
 
-/// Without the members of the store.
-fn status<L: Log>(node: &Node<L>, reports: &[HostReport]) -> Status {
+/// Without the hosts.
+fn status<L: Log>(node: &Node<L>, reports: &[HostReport]) -> WholeStatus {
     let (config, statistics) = (node.admin.config(), &node.statistics);
     let name = |id| config.cluster.name_of(id).into_owned();
     let role = node.replica.role();
@@ -54,7 +54,7 @@ fn status<L: Log>(node: &Node<L>, reports: &[HostReport]) -> Status {
     };
     let operators = node.replica.cluster_state().operators().in_force().iter();
     let lag_ns = statistics.committed_time.0.saturating_sub(statistics.time.0);
-    Status {
+    WholeStatus {
         machine: config.cluster.machine.clone(),
         node: config.node.clone(),
         version: build::name().into(),
@@ -99,7 +99,6 @@ fn status<L: Log>(node: &Node<L>, reports: &[HostReport]) -> Status {
         checkpoint: checkpoint(node),
         checkpoints: node.checkpoints_status(),
         backup: node.admin.backups.status(),
-        behind: None,
         copy_fault: node.copy_fault(),
         evicted: evicted(node),
         split: node.replica.cluster_state().split().map(|index| index.0),
@@ -109,7 +108,7 @@ fn status<L: Log>(node: &Node<L>, reports: &[HostReport]) -> Status {
         digest: None,
         store: config.cluster.store.to_string(),
         store_available: statistics.last_log_error.is_none(),
-        store_members: Vec::new(),
+        ..WholeStatus::default()
     }
 }
 

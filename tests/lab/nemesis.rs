@@ -5,16 +5,14 @@
 //! cluster is a year old. A PC keeps a ledger instead, whose whole disk is checked during each fault and after it.
 
 use std::cell::OnceCell;
-use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use harness::bulk;
 use harness::disk::Disk;
 use harness::hosts::Lab;
-use harness::network::{FLOATING, HOSTS, Layout, set_silent};
+use harness::network::{HOSTS, Layout, set_silent};
 use harness::shell::sh;
-use quorate::demo::client::get;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
@@ -22,13 +20,13 @@ use rand::{RngExt, SeedableRng};
 use crate::events::{MINUTE, add_targets, mails, recorded};
 use crate::hosts::{join, wait_for_verdict};
 use crate::ledger::{Ledger, flood};
+use crate::outages::{STATE, add_disks, ask, new_disk, seed, wait_for_boot, web_server};
 
 const STEPS: usize = 8;
 /// It makes entries that are long enough for payloads.
 const UPLOAD_BYTES: usize = 60_000;
 /// A member compares its data with the others' every ten seconds, and scrubs its archive as long after its start.
 pub const DAMAGE_SHOWS_WITHIN: Duration = Duration::from_secs(15);
-const STATE: &str = "/var/lib/quorate/door";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Fault {
@@ -75,38 +73,10 @@ struct Site {
     lab: Lab,
 }
 
-fn web_server() -> SocketAddr {
-    SocketAddr::new(FLOATING[0].parse().unwrap(), 80)
-}
-
-fn ask() -> Option<u64> {
-    let (_, body) = get(web_server(), "/status.json").ok()?;
-    serde_json::from_slice::<serde_json::Value>(&body).ok()?["http_requests"].as_u64()
-}
-
-fn new_disk(lab: &Lab, host: &str) -> Disk {
-    Disk::new(
-        lab.folder.path().join(format!("{host}.img")),
-        lab.root(host).join(&STATE[1..]),
-    )
-}
-
-fn wait_for_boot(lab: &Lab, host: &str) {
-    lab.wait("a boot", |lab| {
-        lab.try_on(host, "systemctl is-active -q multi-user.target").is_ok()
-    });
-}
-
 impl Site {
     fn start(seed: u64, Setup { nodes, is_pc }: Setup, packages: &str) -> Option<Site> {
         let mut lab = Lab::boot_with(Layout::Floating, packages)?;
-        let disks = HOSTS.map(|host| {
-            lab.power_off(host);
-            let disk = new_disk(&lab, host);
-            lab.power_on(host);
-            disk
-        });
-        HOSTS.iter().for_each(|host| wait_for_boot(&lab, host));
+        let disks = add_disks(&mut lab);
         lab.nodes = &HOSTS[..nodes];
         let ledger = is_pc.then(|| Ledger::prepare(&lab));
         lab.init_and_join();
@@ -368,13 +338,8 @@ fn run(seed: u64, setup: Setup, steps: usize) {
 }
 
 pub fn seeds() -> std::ops::Range<u64> {
-    if let Ok(only) = std::env::var("QUORATE_SEED") {
-        let only = only.parse().expect("QUORATE_SEED is a number");
-        return only..only + 1;
-    }
-    let of_commit = |hash: String| u64::from_str_radix(&hash[..7], 16).expect("QUORATE_COMMIT is a hash");
-    let first = std::env::var("QUORATE_COMMIT").map_or(0, of_commit);
-    first..first + harness::lab::rounds(1) as u64
+    let (first, is_named) = (seed(), std::env::var_os("QUORATE_SEED").is_some());
+    first..first + if is_named { 1 } else { harness::lab::rounds(1) as u64 }
 }
 
 #[test]

@@ -339,7 +339,7 @@ fn begin(prepared: Prepared, (command, told): (String, String), arguments: &Star
     starting.write(prepared.path())?;
     let folder = prepared.finish()?;
     step(format!("{}: settings of node {node}\n", folder.display()))?;
-    step(starting.finish(&machine, arguments.no_start)?)?;
+    starting.finish(&machine, arguments.no_start, step)?;
     Ok(folder.join("node.toml"))
 }
 

@@ -87,7 +87,7 @@ pub fn restore(arguments: &Restore, deliver: impl FnOnce(&Restored) -> Result<()
         && let Ok(restored) = serde_json::from_str(&left.told)
     {
         deliver(&restored)?;
-        return left.finish(machine, false).map(|said| note(said.trim_end()));
+        return left.finish(machine, false, as_note);
     }
     let Begun { restored, signers } = match begun {
         Some(begun) => begun,
@@ -145,8 +145,14 @@ pub fn restore(arguments: &Restore, deliver: impl FnOnce(&Restored) -> Result<()
     };
     starting.write(&directory)?;
     fs::remove_file(&unfinished).map_err(at(&unfinished))?;
-    note(starting.finish(machine, false)?.trim_end());
+    starting.finish(machine, false, as_note)?;
     arguments.ssh.as_ref().map_or(Ok(()), |ssh| ssh.complete(&file))
+}
+
+/// Standard output may be JSON.
+fn as_note(lines: String) -> Result<(), Failure> {
+    note(lines.trim_end());
+    Ok(())
 }
 
 /// The backup that is named, or else that of an interrupted command, or else the newest; and what that command has left.

@@ -239,5 +239,5 @@ pub(super) fn join_as_witness(invitation: &Invitation, command: String, argument
         directory.display(),
         witness.name
     ))?;
-    step(starting.finish(machine, arguments.start.no_start)?)
+    starting.finish(machine, arguments.start.no_start, step)
 }

@@ -52,11 +52,16 @@ impl Starting {
             "this command has run before, and now does what is left\n{}",
             self.told
         ))?;
-        step(self.finish(machine, no_start)?)
+        self.finish(machine, no_start, step)
     }
 
-    /// Starts the services of `machine` where systemd runs. Returns what to tell. The file goes even if they fail.
-    pub(crate) fn finish(&self, machine: &str, no_start: bool) -> Result<String, Failure> {
+    /// Starts the services of `machine` where systemd runs, and `tell`s of that. The file goes even if they fail.
+    pub(crate) fn finish(
+        &self,
+        machine: &str,
+        no_start: bool,
+        tell: fn(String) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
         let directory = Path::new(SETTINGS).join(machine);
         let start = || {
             let site = Site::load(&directory.join("node.toml"))?;
@@ -69,12 +74,12 @@ impl Starting {
                     false => services::restart(&site, &[MEMBER, RECORDER])?,
                 }
             }
-            services::start(&site, no_start)
+            tell(services::start(&site, no_start)?)
         };
-        let (said, file) = (start(), directory.join(FILE));
+        let (started, file) = (start(), directory.join(FILE));
         if file.exists() {
             fs::remove_file(&file).map_err(at(&file))?;
         }
-        said
+        started
     }
 }

@@ -166,9 +166,12 @@ fn may_fault_otherwise(case: &Case, ours: &State, host: &State) -> bool {
     let is_split = vectors == [PAGE_FAULT; 2]
         && ours.word(state::ADDRESS) == CODE.end
         && CODE.contains(&host.word(state::ADDRESS));
-    // Neither operand of a comparison can be read. Processors that speed REPE CMPSB up begin with the other one.
-    let is_other_operand = faulted.mnemonic() == Mnemonic::Cmpsb
-        && faulted.has_repe_prefix()
+    // Neither operand of a string comparison can be read. Zen 5 begins with the other one, and so do processors that speed REPE CMPSB up.
+    let compares = [Mnemonic::Cmpsb, Mnemonic::Cmpsw, Mnemonic::Cmpsd, Mnemonic::Cmpsq].contains(&faulted.mnemonic());
+    let is_fast = faulted.mnemonic() == Mnemonic::Cmpsb && faulted.has_repe_prefix();
+    let is_other_operand = compares
+        && faulted.is_string_instruction()
+        && (is_fast || (0..16).all(|number| ours.register(number) == host.register(number)))
         && vectors.iter().all(of_memory)
         && (are_two || ours.word(state::ADDRESS) != host.word(state::ADDRESS))
         && ours.word(state::RIP) == faulted.ip()

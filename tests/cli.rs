@@ -463,7 +463,9 @@ fn a_running_node_is_asked_through_its_socket() {
     runtime.spawn(server.serve(fake, std::future::pending()));
 
     let run = |command: &[&str]| prints(folder.path(), &[command, &["--socket", "a.sock"]].concat());
-    let json: serde_json::Value = serde_json::from_str(&run(&["status", "--json"])).expect("JSON");
+    let mut json: serde_json::Value = serde_json::from_str(&run(&["status", "--json"])).expect("JSON");
+    let tolerance = json.as_object_mut().and_then(|keys| keys.remove("tolerance"));
+    assert_eq!(tolerance.expect("a verdict")["spare_hosts"], -1, "no node is ready");
     assert_eq!(json, serde_json::from_str::<serde_json::Value>(STATUS).expect("JSON"));
     let table = run(&["status"]).split_whitespace().collect::<Vec<_>>().join(" ");
     for word in [

@@ -74,6 +74,28 @@ fn of_two_changes_at_once_none_waits_in_vain() {
     }
 }
 
+/// `quorate web enable` makes a token from that time.
+#[test]
+fn the_status_has_the_machines_time_from_the_first_moment_after_a_cutover() {
+    let Some(lab) = Lab::start(&Setup::on(StoreKind::Sqlite)) else {
+        return;
+    };
+    let wanted = changed(&lab, |text| text.replace("[\"all\"]", "[\"tcp/7\"]"));
+    let mut last = lab.cluster.status(1).unwrap();
+    let mut command = lab.quorate(0, &["config", "apply", &wanted]).spawn().unwrap();
+    let begun = (last.started_after, std::time::Instant::now());
+    while last.started_after == begun.0 {
+        let now = lab.cluster.status(1).unwrap_or_else(|| last.clone());
+        assert!(
+            now.agreed_time_ns >= last.agreed_time_ns && now.applied >= last.applied,
+            "{now:?}"
+        );
+        assert!(begun.1.elapsed() < TIMEOUT);
+        last = now;
+    }
+    assert!(command.wait().unwrap().success());
+}
+
 #[test]
 fn one_host_changes_the_settings_of_all() {
     let Some(mut lab) = Lab::start(&often()) else {

@@ -13,7 +13,8 @@ use quorate_guest::backup::{Backups, Manifest};
 use quorate_guest::explain::rfc3339;
 use quorate_guest::settings::Config;
 use quorate_history::Event;
-use quorate_manage::backup::{chosen, taking};
+use quorate_manage::backing_up;
+use quorate_manage::backup::chosen;
 use quorate_manage::events::post;
 use serde::Serialize;
 
@@ -121,7 +122,7 @@ pub(super) fn backup(arguments: &BackupArgs, file: impl Fn() -> Result<PathBuf, 
 }
 
 fn make(arguments: &BackupArgs, directory: &Path, file: &Path) -> Result<(), Failure> {
-    let (taken, removed) = taking::make(file, directory, arguments.keep, arguments.force)?;
+    let (taken, removed) = backing_up::make(file, directory, arguments.keep, arguments.force)?;
     let made = Made {
         backup: Listed::new(&taken.name, &taken.manifest),
         added_bytes: taken.added_bytes,
@@ -158,7 +159,7 @@ fn list(arguments: &LookArgs, verifies: bool) -> Result<(), Failure> {
     };
     let mut all: Vec<Listed> = names.iter().map(listed).collect();
     if verifies {
-        for (listed, fault) in all.iter_mut().zip(taking::verify(&backups, &names)) {
+        for (listed, fault) in all.iter_mut().zip(backing_up::verify(&backups, &names)) {
             listed.fault = fault.map(|error| error.to_string());
         }
     }

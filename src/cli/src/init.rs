@@ -169,7 +169,7 @@ pub(super) fn init(it: InitArgs) -> Result<(), Failure> {
     {
         return Ok(());
     }
-    let command = quorate_manage::install::starting::command_id(&it);
+    let command = quorate_manage::starting::command_id(&it);
     let (network, guest) = (it.network, it.guest);
     init::init(&NewMachine {
         command,

@@ -13,7 +13,7 @@ use quorate_history::Event;
 use quorate_node::admin::{self, NodeState};
 use quorate_node::node::scheduling::yield_to_others;
 
-use super::{Gathered, gather};
+use crate::backup::{Gathered, gather};
 use crate::events::post;
 use crate::report::{note, progress};
 use crate::{Exit, Failure};

@@ -1,7 +1,6 @@
 //! The settings in a backup. They name the guest's files and the secrets as `quorate init` does, wherever the original has them.
 
 pub mod mending;
-pub mod taking;
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -26,7 +26,6 @@ use toml::Table;
 use super::verdict::{Past, judge};
 use super::{Exit, Failure};
 use crate::examine;
-use crate::install::starting::{Starting, command_id};
 use crate::install::{
     self, InstallError, Invitation, InvitationError, Invited, MachineSpec, NewNode, Prepared, Secret, files,
 };
@@ -34,6 +33,7 @@ use crate::neighbours::{self, is_everywhere, is_own};
 use crate::report::{note, progress, step};
 use crate::services;
 use crate::ssh::{self, Ssh};
+use crate::starting::{Starting, command_id};
 use crate::waiting::runtime;
 
 /// The options of `quorate init`.

@@ -6,6 +6,7 @@
 #![allow(missing_docs)] // only our own crates use it
 #![deny(clippy::print_stdout, clippy::print_stderr)]
 
+pub mod backing_up;
 pub mod backup;
 pub mod change;
 pub mod check;
@@ -35,6 +36,7 @@ pub mod running;
 mod sample;
 pub mod services;
 pub mod ssh;
+pub mod starting;
 pub mod survey;
 pub mod upgrade;
 pub mod verdict;

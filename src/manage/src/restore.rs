@@ -27,11 +27,11 @@ use serde::{Deserialize, Serialize};
 use crate::backup::{GUEST, SNAPSHOT_TIMES, chosen};
 use crate::examine;
 use crate::init::{self, built_in};
-use crate::install::starting::{Starting, command_id};
 use crate::install::{self, Invitation, Invited, Prepared, RESTORING, SETTINGS, at};
 use crate::report::{note, progress};
 use crate::services::{MEMBER, start_services};
 use crate::ssh::Ssh;
+use crate::starting::{Starting, command_id};
 use crate::waiting::runtime;
 use crate::{Exit, Failure};
 pub use elsewhere::Elsewhere;
@@ -102,20 +102,7 @@ pub fn restore(arguments: &Restore, deliver: impl FnOnce(&Restored) -> Result<()
     }
     let progress = progress("writing the machine into the store", 0);
     let written = runtime()?.block_on(async {
-        let wrote = &progress;
-        if signers.is_empty() {
-            let store = crate::recover::create(&url, machine, time_limit).await?;
-            backups.restore(&manifest, &store, wrote).await?;
-        } else {
-            let original = original(&settings(&backups, &manifest, machine)?)?;
-            let (store, signers) = (
-                emptied(&url, machine, time_limit).await?,
-                signers.into_iter().map(NodeKey::new),
-            );
-            backups
-                .restore_as((&manifest, &original), (&config, signers.collect()), &store, wrote)
-                .await?;
-        }
+        write_machine((&backups, &manifest), (&config, signers), time_limit, &progress).await?;
         drop(progress);
         crate::recover::send_files(&config, &url, time_limit).await
     });
@@ -147,6 +134,28 @@ pub fn restore(arguments: &Restore, deliver: impl FnOnce(&Restored) -> Result<()
     fs::remove_file(&unfinished).map_err(at(&unfinished))?;
     starting.finish(machine, false, as_note)?;
     arguments.ssh.as_ref().map_or(Ok(()), |ssh| ssh.complete(&file))
+}
+
+/// With `signers`, the machine begins a new log.
+async fn write_machine(
+    (backups, manifest): (&Backups, &Manifest),
+    (config, signers): (&Config, Vec<[u8; 32]>),
+    time_limit: Duration,
+    wrote: &dyn Fn(u64),
+) -> Result<(), Failure> {
+    let (url, machine) = (config.cluster.store.url(), &config.cluster.machine);
+    if signers.is_empty() {
+        let store = crate::recover::create(&url, machine, time_limit).await?;
+        backups.restore(manifest, &store, wrote).await?;
+        return Ok(());
+    }
+    let original = original(&settings(backups, manifest, machine)?)?;
+    let store = emptied(&url, machine, time_limit).await?;
+    let signers = signers.into_iter().map(NodeKey::new).collect();
+    backups
+        .restore_as((manifest, &original), (config, signers), &store, wrote)
+        .await?;
+    Ok(())
 }
 
 /// Standard output may be JSON.

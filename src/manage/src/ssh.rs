@@ -15,10 +15,10 @@ use quorate_history::Text;
 use quorate_recorder::site::Site;
 use serde::{Deserialize, Serialize};
 
-use crate::install::starting::{Starting, command_id};
 use crate::install::{Invited, RESTORING, at};
 use crate::report::{note, step};
 use crate::services::has_systemd;
+use crate::starting::{Starting, command_id};
 use crate::{Exit, Failure, wait};
 
 const JOINING: &str = "joining";

@@ -9,8 +9,8 @@ use quorate_guest::settings::Witness;
 use quorate_recorder::site::Site;
 use serde::{Deserialize, Serialize};
 
-use super::{InstallError, SETTINGS, at};
 use crate::Failure;
+use crate::install::{InstallError, SETTINGS, at};
 use crate::report::step;
 use crate::services::{self, MEMBER, RECORDER};
 

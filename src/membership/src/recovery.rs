@@ -115,8 +115,8 @@ pub fn may_begin(own: SocketAddr, reports: &[Report], is_useless: bool) -> Resul
     }
 }
 
-/// The hosts whose entries a recovery on the host `own` does not get, if they could have formed a quorum. What they have answered is unknown
-/// then. Otherwise each committed entry is on a disk that the recovery reads. `with_etcd`: the members that answer, and have etcd's log.
+/// The hosts whose entries a recovery on the host `own` does not get, if they could have formed a quorum. What they have answered is
+/// unknown then. Otherwise each committed entry is on a disk that the recovery reads. `with_etcd`: the members that send etcd's log.
 #[must_use]
 pub fn unknown_quorum(survey: &Survey, own: &str, with_etcd: &[&str]) -> Option<Vec<String>> {
     let generation = survey.members().map(|(_, member)| member.rank.generation()).max();

@@ -1,5 +1,5 @@
-//! The verdict against reality: seeded clusters with closed ports, one-way links, stopped services and lagging archives. Each host takes its
-//! survey from the reports that reach it. Then the hosts fail that may, and the guest must go on whichever member wins the election.
+//! The verdict against reality: seeded clusters with closed ports, one-way links, stopped services and lagging archives. Each host takes
+//! its survey from the reports that reach it. Then the hosts fail that may, and the guest must go on whichever member wins the election.
 
 #![allow(clippy::unwrap_used)] // also in the helpers of tests: a broken assumption is a failed test
 

@@ -23,7 +23,8 @@ pub(crate) struct NewNodeArgs {
     /// The node's public key, as `quorate key node` prints it [default: generate one, and print an invitation]
     #[arg(long, value_name = "KEY")]
     node_key: Option<PublicKey>,
-    /// Run `quorate join` on that host through ssh, and wait until the machine is protected, if it has three hosts; repeat the command if the host fails
+    /// Run `quorate join` on that host through ssh, and wait until the machine is protected, if it has three hosts;
+    /// repeat the command if the host fails
     #[arg(long, conflicts_with_all = ["node_key", "dry_run", "json", "socket"])]
     ssh: bool,
     #[command(flatten)]

@@ -15,10 +15,10 @@ use quorate_store::member::{archive_file, version};
 
 use super::Join;
 use crate::fate::{self, fate};
-use crate::install::starting::Starting;
 use crate::install::{self, Invitation, Prepared, SETTINGS, STATE};
 use crate::neighbours;
 use crate::report::{note, progress, step};
+use crate::starting::Starting;
 use crate::waiting::runtime;
 use crate::{Exit, Failure};
 

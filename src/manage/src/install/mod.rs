@@ -14,7 +14,6 @@ pub mod files;
 mod invitation;
 mod resolvers;
 mod settings;
-pub mod starting;
 
 pub use invitation::{Invitation, InvitationError, Invited, Secret};
 pub use quorate_guest::settings::each_path;

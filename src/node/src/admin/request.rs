@@ -108,7 +108,8 @@ successor! {
             #[serde(default, skip_serializing_if = "Option::is_none")]
             order: Option<Box<Order>>,
         },
-        /// Tell the nodes of a new store: answered by [`MoveChecks`](super::MoveChecks). The client repeats it until all have checked that store.
+        /// Tell the nodes of a new store: answered by [`MoveChecks`](super::MoveChecks).
+        /// The client repeats it until all have checked that store.
         Move {
             /// Which.
             notice: Box<MoveNotice>,

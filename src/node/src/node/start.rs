@@ -10,14 +10,12 @@ mod others;
 mod parts;
 mod settings;
 mod succession;
+mod taps;
 
 use std::io;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use machine::board::Board;
-use netbridge::tap::Options;
-use netbridge::{Tap, TapError};
 use quorate_guest::checkpoint::{LoadError, evidence};
 use quorate_guest::copy::{Copier, Reached};
 use quorate_guest::settings::Config;
@@ -47,6 +45,7 @@ use nics::{hosts, open_edges};
 use others::{check_order, wait_for_one_build};
 use parts::{copier, executor, gate, listen_for_metrics, peers, uploader, way_out};
 use succession::Handed;
+use taps::{Taps, open_taps};
 
 /// How long a call to the store keeps trying by itself. The replica repeats what failed, so this only bounds how late it
 /// learns of it.
@@ -55,10 +54,6 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
 const EVIDENCE_WITHIN: Duration = Duration::from_secs(60);
 /// Time between two attempts to reach the database at start.
 const DATABASE_RETRY: Duration = Duration::from_millis(500);
-/// Time between two attempts to open the TAP, and how long one that another process holds is waited for: the guard of a node that
-/// died needs some milliseconds to notice.
-const TAP_RETRY: Duration = Duration::from_millis(100);
-const TAP_HELD_MAX: Duration = Duration::from_secs(1);
 /// A node that is told to stop during a handover leaves that to its successor, unless it takes longer: the database may be away.
 const HANDOVER_MAX: Duration = Duration::from_secs(2);
 /// systemd's watchdog waits this long for a node that loads its state again, or leaves it behind.
@@ -231,40 +226,6 @@ impl Left {
             may_mend: false,
             is_doubted: false,
         }
-    }
-}
-
-/// The TAP of a network card, and the one that announces the route.
-struct Taps {
-    guest: Tap,
-    announcing: Option<Tap>,
-}
-
-/// Open the TAPs of these network cards. One that is not there is waited for if it was (`again`); otherwise whoever started the
-/// node is told what to do.
-async fn open_taps(
-    config: &Config,
-    settings: &[quorate_guest::settings::Tap],
-    again: bool,
-) -> Result<Vec<Taps>, TapError> {
-    let (started, board) = (Instant::now(), Board::find(&config.cluster.guest.board));
-    let options = Options {
-        large_segments: board.is_some_and(Board::takes_large_segments),
-        ..Options::default()
-    };
-    let open = |name: &str| Tap::open(name, options);
-    let open_both = |of_nic: &quorate_guest::settings::Tap| {
-        let guest = open(&of_nic.name)?;
-        let announcing = of_nic.announce.as_deref().map(open).transpose()?;
-        Ok(Taps { guest, announcing })
-    };
-    loop {
-        match settings.iter().map(open_both).collect() {
-            Err(TapError::InUse { .. }) if started.elapsed() < TAP_HELD_MAX => {}
-            Err(TapError::MayNotCreate { .. }) if again => watched::wait_for("waiting for its TAP"),
-            result => return result,
-        }
-        tokio::time::sleep(TAP_RETRY).await;
     }
 }
 

@@ -80,7 +80,8 @@ impl NodeSetup {
         Ok(())
     }
 
-    /// Takes the settings of `warm` if they are newer, and its hardware in any case. That ends all hearsay. Returns whether anything has changed.
+    /// Takes the settings of `warm` if they are newer, and its hardware in any case, which ends all hearsay. Returns whether anything has
+    /// changed.
     pub(super) async fn apply_settings(
         &mut self,
         (warm, genesis): (&mut RunningGuest, &Entry),

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use clap::Args;
 use quorate_guest::settings::Config;
-use quorate_manage::init::built_in;
 use quorate_manage::moving::{self, Finished, Move, Moved};
 use quorate_store as store;
 
@@ -88,7 +87,7 @@ fn show(Moved { store, entry, absent }: &Moved, file: &Path, config: &Config, ar
     }
     text += "now run `quorate db move --finish` on each node's host, one after the other\n";
     for witness in config.cluster.witnesses() {
-        let retire = built_in::retire_witness(&config.cluster.machine);
+        let retire = quorate_manage::install::retire_witness(&config.cluster.machine);
         text += &format!("on the former witness {}, {retire}\n", witness.name);
     }
     if let Some((name, _)) = &arguments.witness {

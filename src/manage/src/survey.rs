@@ -12,7 +12,7 @@ use quorate_store::etcd::reports;
 use quorate_store::etcd::url::Url;
 use quorate_store::member::{archive_file, archive_url};
 
-use crate::init::built_in::retire_witness;
+use crate::install::retire_witness;
 use crate::report::note;
 use crate::waiting::{poll, runtime};
 use crate::{Exit, Failure, fate};

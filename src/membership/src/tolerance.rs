@@ -1,8 +1,19 @@
-//! The one answer to "which hosts may fail now?". Only the [survey](crate::survey) asks.
+//! The one answer to "which hosts may fail now?". Only the survey asks.
 
 use serde::Serialize;
 
-use crate::survey::{Blocked, StoreKind};
+use crate::report::Blocked;
+
+/// Where the log is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StoreKind {
+    /// With the hosts' members.
+    BuiltIn,
+    /// In a database with hosts of its own.
+    Database,
+    /// In one SQLite file.
+    File,
+}
 
 /// Something that the guest needs of a host. `None`: the host does not have it. An error says why it does not work now.
 pub type Part = Option<Result<(), String>>;

@@ -15,7 +15,7 @@ use quorate_store::member::{archive_file, version};
 
 use super::Join;
 use crate::fate::{self, fate};
-use crate::install::{self, Invitation, Prepared, SETTINGS, STATE};
+use crate::install::{self, Invitation, Prepared, SETTINGS, STATE, retire_witness};
 use crate::neighbours;
 use crate::report::{note, progress, step};
 use crate::starting::Starting;
@@ -189,11 +189,6 @@ pub fn of_witness(as_node: &Invitation, url: &Url) -> Invitation {
             .collect(),
         ..as_node.clone()
     }
-}
-
-/// What to do on a witness that is not needed any more.
-pub fn retire_witness(machine: &str) -> String {
-    format!("run `quorate leave --force --machine {machine}`")
 }
 
 pub(super) fn join_as_witness(invitation: &Invitation, command: String, arguments: &Join) -> Result<(), Failure> {

@@ -59,6 +59,11 @@ pub fn clear_host(machine: &str) -> String {
     format!("clear this host with `quorate leave --machine {machine}`")
 }
 
+/// What to do on a witness that is not needed any more.
+pub fn retire_witness(machine: &str) -> String {
+    format!("run `quorate leave --force --machine {machine}`")
+}
+
 /// Fails with `exit` while `quorate restore` has yet to write the machine whose settings are in `file`: a node would begin a new one.
 /// A node that has followed a log goes on, whatever the command has left.
 pub fn check_restored(file: &Path, config: &Config, exit: Exit) -> Result<(), Failure> {

@@ -44,7 +44,7 @@ pub fn if_interrupted(config: &Config) -> Option<String> {
 pub fn on_witness(witness: &Witness) -> Failure {
     let fix = format!(
         "if the machine has left this store, {}",
-        built_in::retire_witness(&witness.machine)
+        crate::install::retire_witness(&witness.machine)
     );
     Failure::new(Exit::Usage, "this host is a witness, and has no node to move", fix)
 }

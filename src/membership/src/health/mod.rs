@@ -97,7 +97,7 @@ impl HostHealth {
 
     /// Whether its node serves. `None`: it has none, or the host is not heard.
     #[must_use]
-    pub fn node(&self) -> crate::tolerance::Part {
+    pub fn node(&self) -> Option<Result<(), String>> {
         let node = &self.vitals.as_ref().filter(|it| !it.is_witness)?.node;
         let state = node.as_ref().map_or(Some("lost"), |node| node.unready.as_deref());
         Some(state.map_or(Ok(()), |state| Err(format!("its node is {state}"))))

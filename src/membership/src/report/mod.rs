@@ -1,13 +1,15 @@
-//! What a host says of itself. The [survey](crate::survey) is made of these reports and of the monitors' measurements.
+//! What a host says of itself. The survey is made of these reports and of the monitors' measurements.
 //!
 //! A host's member serves the whole report, and its node sends the node's part over its links. Reports travel as JSON, and each field has a
 //! default, so a later version may add fields.
 
+mod blocked;
 mod member;
 mod node;
 
 use serde::{Deserialize, Serialize};
 
+pub use blocked::Blocked;
 pub use member::{Listener, MemberReport, MemberState, Obstacle, Path, Trouble};
 pub use node::{NodeReport, NodeState};
 

@@ -21,18 +21,9 @@ use crate::report::{HostReport, MemberReport, MemberState, NodeState, Trouble};
 use crate::tolerance::{Standing, Tolerance, tolerance};
 
 pub use members::BEHIND_ENTRIES;
-pub use paths::Blocked;
 
-/// Where the log is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum StoreKind {
-    /// With the hosts' members.
-    BuiltIn,
-    /// In a database with hosts of its own.
-    Database,
-    /// In one SQLite file.
-    File,
-}
+pub use crate::report::Blocked;
+pub use crate::tolerance::StoreKind;
 
 /// See the module's documentation.
 #[derive(Debug, Clone)]

@@ -1,7 +1,8 @@
 //! Each command that changes something is killed before one of its steps (`interrupt.c`), and the same line is entered again.
 //!
 //! A test has a cycle of commands that ends where it began. It goes round for the first step, the second, and so on, until no command has
-//! so many. Without `QUORATE_ROUNDS`, it goes round once, for a seeded step. Afterwards a new host joins, and an old one loses its state.
+//! so many. Without `QUORATE_ROUNDS`, it goes round once, for a seeded step; `QUORATE_STEP` names the first one.
+//! Afterwards a new host joins, and an old one loses its state.
 
 use std::cell::Cell;
 

@@ -80,7 +80,8 @@ impl Hosts {
         }
     }
 
-    /// Lets the member with this `name` stand still for one outage of a drill, if there is one. After a survey, that needs no new connection.
+    /// Lets the member with this `name` stand still for one outage of a drill, if there is one.
+    /// After a survey, that needs no new connection.
     ///
     /// # Errors
     /// Why it may not have done so.

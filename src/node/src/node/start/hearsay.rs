@@ -88,8 +88,12 @@ async fn inquire(config: Config, file: std::path::PathBuf) -> Option<Hearsay> {
         .inspect_err(|error| debug!(teller, %error, "the settings of another node do not fit this host"))
         .ok()?;
     later.cluster.use_store(config.cluster.store.clone());
-    let config = Box::new(later);
-    Some(Hearsay { teller, config })
+    // Otherwise another host may run this node now, and a start here would shut that one out.
+    let place = |it: &Config| (it.me, it.cluster.node(it.me).peer, it.cluster.node(it.me).removed);
+    (place(&later) == place(&config)).then(|| Hearsay {
+        teller,
+        config: Box::new(later),
+    })
 }
 
 /// The latest settings of these `hosts`, if they are later than those of `config`.

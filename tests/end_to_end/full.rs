@@ -20,7 +20,7 @@ fn unknown_sources_are_refused_before_the_database_is_full() {
     let entry = lab.cluster.router.route().node.unwrap();
     let checked = output(&node(entry), &mut lab.quorate(entry, &["check"])).unwrap();
     assert!(
-        String::from_utf8_lossy(&checked.stdout).contains("remove `every_s = 0`"),
+        harness::shell::unwrapped(&String::from_utf8_lossy(&checked.stdout)).contains("remove `every_s = 0`"),
         "{checked:?}"
     );
     let conversation = lab.converse();

@@ -45,7 +45,7 @@ fn speaker_gives_up(lab: &Lab, conversation: &Conversation, hop: &str, strike: i
         assert!(lab.prints(index, &["status"]).contains(&line));
     }
     let checked = output(&node(speaker), &mut lab.quorate(speaker, &["check"])).unwrap();
-    let said = String::from_utf8_lossy(&checked.stdout);
+    let said = harness::shell::unwrapped(&String::from_utf8_lossy(&checked.stdout));
     assert!(
         !checked.status.success() && said.contains("clients cannot reach"),
         "{said}"

@@ -115,8 +115,7 @@ fn a_closed_port_between_the_followers_is_named_and_the_leader_must_not_fail() {
     let named = format!("{} does not reach {} on TCP port {RAFT}", pair[0], pair[1]);
     for host in HOSTS {
         assert!(lab.on(host, "quorate check --json").contains(&named));
-        let table = lab.on(host, "quorate check 2>&1");
-        assert!(table.lines().all(|line| line.chars().count() <= 100), "{table}");
+        assert_eq!(lab.on(host, "quorate check 2>&1 | sed -n '/.\\{101\\}/p'"), "");
     }
     crate::procedures::refuses(&lab, leader[0], "quorate wait --timeout 1", &named);
     let before = answer(&lab);

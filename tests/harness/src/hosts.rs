@@ -15,7 +15,7 @@ use quorate::store::etcd::status::spare;
 
 use crate::network::{self, ANYCAST, FLOATING, HOSTS, Layout, OF_PROVIDER, PREFIX};
 use crate::postgres::{Options, Postgres};
-use crate::shell::{output, sh};
+use crate::shell::{output, sh, unwrapped};
 use crate::skip;
 
 /// Patience for what takes seconds at most on two busy cores.
@@ -353,14 +353,18 @@ impl Lab {
         self.boot(host);
     }
 
-    /// What a command on a host prints; why it did not succeed.
+    /// What a command on a host prints; why it did not succeed. The table of a check is [`unwrapped`].
     pub fn try_on(&self, host: &str, command: &str) -> Result<String, String> {
         let leader = self.leader(host).ok_or("the host is off")?;
         let mut enter = Command::new("timeout");
         enter
             .args(["300", "nsenter", "-t", &leader])
             .args("-m -u -i -n -p -r -w -- env -i PATH=/usr/sbin:/usr/bin HOME=/root sh -c".split(' '));
-        output(enter.arg(command).stdin(Stdio::null()))
+        let said = output(enter.arg(command).stdin(Stdio::null()));
+        match command.contains("check") {
+            true => said.map(|text| unwrapped(&text)).map_err(|text| unwrapped(&text)),
+            false => said,
+        }
     }
 
     /// The same, where it must.

@@ -412,7 +412,7 @@ impl Lab {
     pub fn fails(&self, index: usize, arguments: &[&str], code: i32, what: &str) {
         let done = output(&node(index), &mut self.quorate(index, arguments)).unwrap();
         let said = String::from_utf8_lossy(&done.stdout) + String::from_utf8_lossy(&done.stderr);
-        let is_right = done.status.code() == Some(code) && said.contains(what);
+        let is_right = done.status.code() == Some(code) && crate::shell::unwrapped(&said).contains(what);
         let status = done.status;
         assert!(is_right, "{arguments:?}: {status}\n{said}");
     }

@@ -24,3 +24,17 @@ pub fn sh(lines: &str) {
 pub fn printed(lines: &str) -> String {
     output(Command::new("bash").args(["-ec", lines])).unwrap_or_else(|why| panic!("{lines}\n{why}"))
 }
+
+/// `text` with each wrapped cell of a table on one line. Only such a cell's further lines are indented so far.
+pub fn unwrapped(text: &str) -> String {
+    let mut whole = String::new();
+    for line in text.split_inclusive('\n') {
+        if line.starts_with(&" ".repeat(16)) {
+            whole.truncate(whole.trim_end().len());
+            whole = whole + " " + line.trim_start();
+        } else {
+            whole += line;
+        }
+    }
+    whole
+}

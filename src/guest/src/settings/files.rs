@@ -166,7 +166,8 @@ impl Config {
 
     /// What would be in force with these `shared` settings, which somebody on this host has written.
     pub fn with(path: &Path, shared: &SharedSettings) -> Result<Config, ConfigError> {
-        Files::read(path)?.with(shared)
+        let config = Files::read(path)?.with(shared)?;
+        config.cluster.check_members().map(|()| config)
     }
 
     /// The same for settings from another host, which must name no file that this one's do not. It has run with `self`.

@@ -3,7 +3,7 @@
 use quorate_store::etcd::membership::Membership;
 use quorate_store::etcd::url::{Member, Url};
 
-use super::{Cluster, ClusterNode, Store};
+use super::{Cluster, ClusterNode, ConfigError, Store};
 
 impl ClusterNode {
     /// Its member of the built-in store, if it has one at the usual port.
@@ -34,6 +34,15 @@ impl Cluster {
             entry: self.revised_at().0,
             members: url.members.iter().cloned().map(pair).collect(),
             removed: removed.map(pair).collect(),
+        })
+    }
+
+    /// Refuses nodes and witnesses that give the built-in store no usable URL: no node could start with them.
+    pub(super) fn check_members(&self) -> Result<(), ConfigError> {
+        let Store::Etcd(url) = &self.store else { return Ok(()) };
+        Url::parse(&url.to_string()).map(drop).map_err(|why| ConfigError::Misfit {
+            what: format!("these hosts cannot be the members of the built-in store: {why}"),
+            fix: "a member has the ports 100, 200 and 300 above its host's, so choose another address or a lower port",
         })
     }
 

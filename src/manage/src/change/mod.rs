@@ -208,6 +208,7 @@ impl<'a> Change<'a> {
         let proposal = self.proposal(&planned.settings, &planned.cluster, planned.device_config.clone())?;
         self.say(&(show(&changed.changes) + &planned.notes))?;
         if let Some(host) = &self.host {
+            Config::with(&host.file, &planned.settings)?;
             let [wanted, before] = [&planned.settings, &self.present].map(Claims::of_shared);
             neighbours::check(&host.config.cluster.machine, &wanted?, &before?)?;
             self.say(blocks::check(

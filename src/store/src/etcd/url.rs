@@ -49,13 +49,13 @@ impl Member {
     /// Where the other members' etcd connects.
     #[must_use]
     pub fn raft(&self) -> SocketAddr {
-        SocketAddr::new(self.address.ip(), self.address.port() + PORT_STEP)
+        SocketAddr::new(self.address.ip(), self.address.port().saturating_add(PORT_STEP))
     }
 
     /// Where it serves its archive and its status.
     #[must_use]
     pub fn service(&self) -> SocketAddr {
-        SocketAddr::new(self.address.ip(), self.address.port() + 2 * PORT_STEP)
+        SocketAddr::new(self.address.ip(), self.address.port().saturating_add(2 * PORT_STEP))
     }
 
     fn parse(text: &str) -> Result<Member, String> {

@@ -118,6 +118,21 @@ fn a_closed_port_between_the_followers_is_named_and_the_leader_must_not_fail() {
         assert_eq!(lab.on(host, "quorate check 2>&1 | sed -n '/.\\{101\\}/p'"), "");
     }
     crate::procedures::refuses(&lab, leader[0], "quorate wait --timeout 1", &named);
+    mend(&lab, fault, pair);
+    wait_until_protected(&lab, "a");
+
+    // The third node passes their states on, so both stay ready.
+    strike(&lab, Fault::ClosedPort(7100), pair);
+    let named = format!("the nodes {} and {} have no link on TCP port 7100", pair[0], pair[1]);
+    let is_named = |lab: &Lab| HOSTS.iter().all(|host| lab.on(host, "quorate status").contains(&named));
+    lab.wait("the link to be missed", is_named);
+    lab.wait("both to stay ready", |lab| {
+        let nodes = lab.status(pair[0]).unwrap().nodes;
+        nodes.iter().all(|node| node.state.follows())
+    });
+    assert!(is_named(&lab));
+    let refusal = "cannot be the members of the built-in store";
+    crate::procedures::refuses(&lab, "a", "quorate node add d=10.9.0.14:65535", refusal);
     let before = answer(&lab);
     lab.power_off(pair[0]);
     assert!(answer(&lab) > before);

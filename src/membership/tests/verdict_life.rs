@@ -146,13 +146,17 @@ impl Cluster {
     }
 
     fn node_report(&self, by: usize) -> Option<NodeReport> {
+        let has_link = |of: usize| self.are_linked(by, of) || self.overlooked == Some(NODES);
+        // A third node passes the state on.
+        let is_relayed = |of: usize| (0..self.hosts.len()).any(|third| has_link(third) && self.are_linked(third, of));
         let state = |of: usize| match self.hosts[of].has_node {
             false => NodeState::Lost,
-            true if self.are_linked(by, of) || self.overlooked == Some(NODES) => NodeState::Ready,
+            true if has_link(of) || is_relayed(of) => NodeState::Ready,
             true => NodeState::LostLink,
         };
         let nodes = self.those(|host| !host.is_witness).into_iter();
         self.hosts[by].has_node.then(|| NodeReport {
+            unlinked: nodes.clone().filter(|of| !has_link(*of)).map(name).collect(),
             states: nodes.map(|of| (name(of), state(of))).collect(),
             port: NODES,
             ..NodeReport::default()

@@ -56,7 +56,10 @@ impl Seen {
                 .reports
                 .iter()
                 .any(|it| it.host == report.host && it.node.is_some());
-            if let Some(node) = report.node.clone().filter(|_| report.host == site.host || !has_one) {
+            // A node tells its links of a change at once, and its member only twice a second.
+            let mut peers = status.iter().flat_map(|status| &status.peers);
+            let is_newer = report.host == site.host || peers.any(|it| it.node == report.host && it.link_up);
+            if let Some(node) = report.node.clone().filter(|_| is_newer || !has_one) {
                 add_node(&mut asked.reports, &report.host, node);
             }
         }

@@ -87,7 +87,7 @@ pub enum InstallError {
     #[error("{}: this host already has a machine with this name", .0.display())]
     Exists(PathBuf),
     /// Another `quorate init` or `join` runs.
-    #[error("another machine is being set up on this host")]
+    #[error("another command is setting a machine up on this host")]
     Busy,
     /// The package was not installed.
     #[error("this host has no user {USER}")]

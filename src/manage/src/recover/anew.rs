@@ -90,8 +90,7 @@ impl Own<'_> {
             unknown_quorum: self.read_disks(end.as_ref()).await?,
             ..self.clone()
         };
-        let warning =
-            "the store has no quorum, so this would begin a new one: switch off the hosts that are only cut off";
+        let warning = "the store has no quorum, so this would begin a new one, although hosts that are only cut off may still serve";
         own.judge(archive.as_ref().map(|(log, standing)| (log, standing)))
             .await
             .inspect_err(|_| note(warning))?;

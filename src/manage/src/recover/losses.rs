@@ -17,6 +17,12 @@ impl Own<'_> {
     pub(super) fn losses(&self, plan: &Plan) -> (u64, Vec<String>) {
         let (last, reached) = (&plan.last, &self.reached);
         let mut losses = self.remains.map_or(Vec::new(), |it| it.losses.clone());
+        losses.extend(self.unknown_quorum.iter().map(|hosts| {
+            format!(
+                "{} can form a quorum without this host, and their entries cannot be read: they may have answered clients for any time",
+                hosts.join(" and ")
+            )
+        }));
         let lost_ns = reached.time.0.saturating_sub(last.grant.until.0);
         if reached.index > last.index {
             let (from, to, long) = (last.index.next().0, reached.index.0, recovery::seconds(lost_ns));
@@ -31,12 +37,6 @@ impl Own<'_> {
                     .to_owned(),
             );
         }
-        losses.extend(self.unknown_quorum.iter().map(|hosts| {
-            format!(
-                "{} can form a quorum without this host, and their entries cannot be read: they may have answered clients for any time",
-                hosts.join(" and ")
-            )
-        }));
         // Beside a database, one node is enough to go on at any time. With --replace, the operator says that this one has stopped last.
         let may_any_serve = !matches!(self.config.cluster.store, Store::Etcd(_)) && !self.arguments.replace;
         let heard = self.heard();
@@ -100,10 +100,6 @@ impl Own<'_> {
                  persists, add --accept-data-loss"
             }
         };
-        Err(Failure::unchanged(
-            Exit::Data,
-            losses.join(self.remains.map_or("; ", |_| ";\n  ")),
-            fix,
-        ))
+        Err(Failure::unchanged(Exit::Data, losses.join(";\n  "), fix))
     }
 }

@@ -14,6 +14,8 @@ use crate::health::{Disk, NodeVitals};
 pub struct NodeReport {
     /// Of all nodes of its settings, itself included, by their names.
     pub states: BTreeMap<String, NodeState>,
+    /// The nodes to which it has no link. It may still know their states through a third one.
+    pub unlinked: Vec<String>,
     /// The last entry that it has executed, if it follows the log; otherwise 0.
     pub applied: u64,
     /// The TCP port of its links; 0: it is not known.

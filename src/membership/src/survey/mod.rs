@@ -50,7 +50,7 @@ impl Survey {
         let (nodes, mut standings) = (nodes::states(&reports), members::standings(&reports, &health));
         nodes::add(&mut standings, &nodes, &reports, &health);
         for standing in &mut standings {
-            standing.blocked = paths::blocked_from(&standing.name, &reports, &health);
+            standing.blocked = paths::blocked_from(&standing.name, (&reports, &health), &nodes);
         }
         Survey {
             tolerance: tolerance(store, &standings),

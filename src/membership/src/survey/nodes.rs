@@ -22,6 +22,17 @@ pub(super) fn lack_link(reports: &[HostReport], one: &str, other: &str) -> bool 
         .all(|(by, of)| word(reports, by, of).is_some_and(NodeState::is_unheard))
 }
 
+/// Whether both nodes run, and have no link. Beside a database, the report of one of them may be missing for that very reason.
+pub(super) fn are_unlinked(reports: &[HostReport], one: &str, other: &str) -> bool {
+    let node = |host: &str| reports.iter().find(|report| report.host == host)?.node.as_ref();
+    let misses = |by: &str, of: &str| node(by).is_some_and(|node| node.unlinked.iter().any(|name| name == of));
+    let agrees =
+        |of: &str, by: &str| misses(of, by) || node(of).is_none() && word(reports, by, of) == Some(NodeState::Ready);
+    lack_link(reports, one, other)
+        || misses(one, other) && agrees(other, one)
+        || misses(other, one) && agrees(one, other)
+}
+
 pub(super) fn states(reports: &[HostReport]) -> BTreeMap<String, NodeState> {
     let nodes = || {
         reports

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use super::{members, nodes};
 use crate::health::HostHealth;
-use crate::report::{Blocked, HostReport, Listener, MemberReport, MemberState, Obstacle};
+use crate::report::{Blocked, HostReport, Listener, MemberReport, MemberState, NodeState, Obstacle};
 
 /// Whether the `member` of a host with these measurements is known to have that `listener`.
 fn listens(member: &MemberReport, measured: Option<&HostHealth>, listener: Listener) -> bool {
@@ -29,7 +29,12 @@ fn is_reached(reports: &[HostReport], to: &str) -> bool {
     paths.any(|path| path.to == to && path.obstacle.is_none())
 }
 
-pub(super) fn blocked_from(from: &str, reports: &[HostReport], health: &[HostHealth]) -> Vec<Blocked> {
+/// `states`: those of all nodes.
+pub(super) fn blocked_from(
+    from: &str,
+    (reports, health): (&[HostReport], &[HostHealth]),
+    states: &BTreeMap<String, NodeState>,
+) -> Vec<Blocked> {
     let blocked = |to: &str, ports, obstacle, is_of_nodes| Blocked {
         from: from.to_owned(),
         to: to.to_owned(),
@@ -60,9 +65,13 @@ pub(super) fn blocked_from(from: &str, reports: &[HostReport], health: &[HostHea
                 .map(|(obstacle, ports)| blocked(to, ports, obstacle, false)),
         );
     }
-    for HostReport { host, node, .. } in reports.iter().filter(|report| from < report.host.as_str()) {
-        if nodes::lack_link(reports, from, host) {
-            let port = node.iter().map(|node| node.port).filter(|port| *port > 0);
+    for host in states.keys().filter(|host| from < host.as_str()) {
+        if nodes::are_unlinked(reports, from, host) {
+            let node = reports
+                .iter()
+                .filter(|report| report.host == *host)
+                .flat_map(|report| &report.node);
+            let port = node.map(|node| node.port).filter(|port| *port > 0);
             all.push(blocked(host, port.collect(), Obstacle::Closed, true));
         }
     }

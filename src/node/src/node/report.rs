@@ -8,7 +8,7 @@ use quorate_host::clock;
 use quorate_membership::health::{NodeVitals, host_id};
 use quorate_membership::report::{HostReport, NodeReport, NodeState, add_node};
 use quorate_protocol::log::{Log, NodeId};
-use quorate_protocol::replica::{Readiness, Role, Room};
+use quorate_protocol::replica::{Mono, Readiness, Role, Room};
 
 use super::executor::Report;
 use super::gauges::{Gauges, Latency, MEASURE_EVERY};
@@ -31,8 +31,8 @@ pub(super) struct Reporting {
     room: Option<Room>,
     /// `None`: the next look tells the others.
     measured_at: Option<Instant>,
-    /// The nodes' states in the last report to the others.
-    told: Vec<(NodeId, NodeState)>,
+    /// The nodes' states and the missing links in the last report to the others.
+    told: (Vec<(NodeId, NodeState)>, Vec<NodeId>),
 }
 
 impl Reporting {
@@ -43,7 +43,7 @@ impl Reporting {
             snapshot_times: SnapshotTimes::of(config),
             room: None,
             measured_at: None,
-            told: Vec::new(),
+            told: Default::default(),
         }
     }
 
@@ -60,7 +60,7 @@ impl<L: Log> Node<L> {
             self.executor.hurry();
         }
         let (states, is_due) = (
-            overview::states(self),
+            (overview::states(self), self.unlinked()),
             self.reporting
                 .measured_at
                 .is_none_or(|at| at.elapsed() >= MEASURE_EVERY),
@@ -127,12 +127,22 @@ impl<L: Log> Node<L> {
             } else {
                 0
             },
+            unlinked: Vec::from_iter(
+                self.unlinked()
+                    .into_iter()
+                    .map(|node| self.admin.node_name(node).into_owned()),
+            ),
             port: self.admin.config().cluster.node(self.me).peer.port(),
             vitals: self.vitals(),
             disk: measured.map(|vitals| vitals.disk).unwrap_or_default(),
             room: self.reporting.room,
             snapshots: Vec::new(),
         }
+    }
+
+    fn unlinked(&self) -> Vec<NodeId> {
+        let peers = self.replica.peers(Mono(clock::mono_ns()));
+        peers.filter(|view| !view.linked).map(|view| view.node).collect()
     }
 
     fn vitals(&self) -> NodeVitals {

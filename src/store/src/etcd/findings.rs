@@ -38,7 +38,7 @@ fn of_verdict(survey: &Survey) -> Finding {
             Verdict::Look,
             "repeat `quorate node readdress` here; or copy cluster.toml from the host on which `quorate node replace` ran, and restart this node",
         ),
-        _ if survey.blocked().next().is_some() => (Verdict::Look, "see the lines on paths"),
+        _ if survey.blocked().next().is_some() => (Verdict::Look, "mend each path that is listed below"),
         _ if is_built_in && survey.members().count() < 3 => (
             Verdict::Look,
             "only a store of three hosts withstands a failure; one may be a witness (`quorate node add --witness`)",
@@ -55,7 +55,7 @@ fn of_path(path: &Blocked) -> Finding {
     let (verdict, remedy) = match path.obstacle {
         Obstacle::Closed => (
             Verdict::Look,
-            "let the firewalls on both hosts, and between them, pass that",
+            "let the firewalls on both hosts, and any between them, pass these connections",
         ),
         Obstacle::DropsLarge => (
             Verdict::Look,

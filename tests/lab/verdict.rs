@@ -131,8 +131,17 @@ fn a_closed_port_between_the_followers_is_named_and_the_leader_must_not_fail() {
         nodes.iter().all(|node| node.state.follows())
     });
     assert!(is_named(&lab));
-    let refusal = "cannot be the members of the built-in store";
-    crate::procedures::refuses(&lab, "a", "quorate node add d=10.9.0.14:65535", refusal);
+    crate::procedures::refuses(
+        &lab,
+        "a",
+        "quorate node replace b=10.9.0.12:65535",
+        "nothing was changed",
+    );
+    let added = r#"[[node]]\nname = "d"\npeer = "10.9.0.14:65535"\nstore_member = true\n"#;
+    let apply = format!(
+        "cd; (quorate config show; printf '{added}'; quorate key node d.key) >new.toml; quorate config apply new.toml"
+    );
+    crate::procedures::refuses(&lab, "a", &apply, "cannot be the members of the built-in store");
     let before = answer(&lab);
     lab.power_off(pair[0]);
     assert!(answer(&lab) > before);

@@ -42,7 +42,7 @@ impl Cluster {
         let Store::Etcd(url) = &self.store else { return Ok(()) };
         Url::parse(&url.to_string()).map(drop).map_err(|why| ConfigError::Misfit {
             what: format!("these hosts cannot be the members of the built-in store: {why}"),
-            fix: "a member has the ports 100, 200 and 300 above its host's, so choose another address or a lower port",
+            fix: "a member has the ports 100, 200 and 300 above its host's, so choose another address, or a port up to 65235",
         })
     }
 

@@ -13,7 +13,7 @@ use quorate_protocol::log::NodeId;
 use quorate_protocol::log::signing::PublicKey;
 use quorate_recorder::site::Site;
 use quorate_store::etcd::reports;
-use quorate_store::etcd::url::Member;
+use quorate_store::etcd::url::{Member, PORT_STEP};
 use toml::{Table, Value};
 
 use super::{Change, ChangeOptions, Changed};
@@ -194,6 +194,9 @@ pub enum Role {
 pub fn add(change: &mut Change<'_>, host: &str, role: Role, node_key: Option<PublicKey>) -> Result<Added, Failure> {
     let cluster = change.present.cluster()?;
     let (name, peer) = name_and_address(host, role == Role::Successor, &cluster, &facts::witnesses(change))?;
+    if let Some(Store::Etcd(url)) = change.host.as_ref().map(|host| &host.config.cluster.store) {
+        check_ports(&url.members, (&name, peer))?; // before a host is removed for it
+    }
     if change.host.is_none() && node_key.is_none() && cluster.has_node_keys() {
         let what = "an invitation has the cluster's secrets, which only its hosts know";
         let fix = "on a host, run `quorate key node FILE`; repeat this command with its key as --node-key; then run `quorate invite NAME --key FILE` there";
@@ -311,6 +314,22 @@ fn name_and_address(text: &str, replaces: bool, cluster: &Cluster, witnesses: &[
         return Err(Failure::new(Exit::Usage, what, "name the new host's own address"));
     }
     Ok((name.to_owned(), peer))
+}
+
+/// Refuses a new host whose ports do not exist, or are those of one of the other `members`' hosts.
+fn check_ports(members: &[Member], (name, peer): (&str, SocketAddr)) -> Result<(), Failure> {
+    let ports = |member: &Member| [member.host().1, member.address, member.raft(), member.service()];
+    let (own, highest) = (ports(&Member::beside(name, peer)), u16::MAX - 3 * PORT_STEP);
+    let mut others = members
+        .iter()
+        .filter(|other| other.name != name && other.host().1 != peer);
+    let why = match others.find(|other| ports(other).iter().any(|port| own.contains(port))) {
+        _ if peer.port() > highest => format!("the port of {name} must be at most {highest}"),
+        Some(other) => format!("{name} at {peer} would need a port of {}", other.name),
+        None => return Ok(()),
+    };
+    let fix = "a host also has the ports 100, 200 and 300 above its own: choose another address or port";
+    Err(Failure::unchanged(Exit::Usage, why, fix))
 }
 
 /// `settings` with a further node.
@@ -502,6 +521,26 @@ mod tests {
         );
         assert!(secrets("b").eq(["cluster.key", ROOT_KEY, "store.key"]) && secrets("w").eq(["store.key"]));
         assert_eq!(invited("a").unwrap_err().exit, Exit::Usage);
+    }
+
+    #[test]
+    fn a_new_host_needs_four_free_ports() {
+        let members = [Member::beside("b", "192.0.2.2:7100".parse().unwrap())];
+        for (name, peer, fits) in [
+            ("d", "192.0.2.4:65235", true),
+            ("d", "192.0.2.4:65236", false),
+            ("b", "192.0.2.2:65535", false),
+            ("b", "192.0.2.2:7200", true),
+            ("d", "192.0.2.2:7101", true),
+            ("d", "192.0.2.2:7400", false),
+            ("d", "192.0.2.2:6800", false),
+        ] {
+            assert_eq!(
+                check_ports(&members, (name, peer.parse().unwrap())).is_ok(),
+                fits,
+                "{peer}"
+            );
+        }
     }
 
     #[test]

@@ -47,7 +47,8 @@ pub(crate) struct InitArgs {
     /// The name of this host's node [default: the node whose address belongs to this host]
     #[arg(long, value_name = "NAME")]
     this: Option<String>,
-    /// Run `quorate join` on the other hosts through ssh, and wait until the machine is protected, if it has three hosts; repeat the command if a host fails
+    /// Run `quorate join` on the other hosts through ssh, and wait until the machine is protected, if it has three hosts;
+    /// repeat the command if a host fails
     #[arg(long)]
     ssh: bool,
     #[command(flatten)]

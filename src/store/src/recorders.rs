@@ -1,4 +1,5 @@
-//! The connections of a recorder or a command to all hosts: to the recorders, through their members or nodes, and to the members themselves.
+//! The connections of a recorder or a command to all hosts: to the recorders, through their members or nodes,
+//! and to the members themselves.
 
 use std::time::Duration;
 

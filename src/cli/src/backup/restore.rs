@@ -39,7 +39,8 @@ pub(crate) struct RestoreArgs {
     /// Continue although something answers at the address of a node of the original
     #[arg(long)]
     force: bool,
-    /// Run `quorate join` on the other hosts through ssh, and wait until the machine is protected, if it has three hosts; repeat the command if a host fails
+    /// Run `quorate join` on the other hosts through ssh, and wait until the machine is protected, if it has three hosts;
+    /// repeat the command if a host fails
     #[arg(long, conflicts_with_all = ["json", "copy"])]
     ssh: bool,
     /// Timeout for reaching the store

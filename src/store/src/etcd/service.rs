@@ -68,7 +68,8 @@ pub(crate) enum Request {
     Recorder,
     /// A `HostReport` follows the answer, in JSON. Release 0.4.0 refuses this and what follows.
     HostReport { machine: String, tries_paths: bool },
-    /// Returns a [`Page`](super::remains::Page) of the rows that the member's disk has from this entry on, also of those that are not committed.
+    /// Returns a [`Page`](super::remains::Page) of the rows that the member's disk has from this entry on, also of those that
+    /// are not committed.
     Remains { machine: String, from: Index },
 }
 

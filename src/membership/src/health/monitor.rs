@@ -18,7 +18,7 @@ pub const MEMBERS_EVERY: u64 = 40 * MS;
 /// The same of a node beside a database.
 pub const NODES_EVERY: u64 = 100 * MS;
 /// One tick in so many sends a large datagram, too. While any host has losses, each sends so many, of which one is large.
-const LARGE_EVERY: u64 = 5;
+const LARGE_EVERY: u64 = 6;
 const ALERT_DATAGRAMS: u64 = 4;
 /// A host that was sick relieves no other one for so long.
 const RECOVERS_FOR: u64 = 10 * SECOND;

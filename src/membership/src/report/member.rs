@@ -111,6 +111,7 @@ pub struct Path {
     /// Its number.
     pub port: u16,
     /// `None`: the packet has arrived.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub obstacle: Option<Obstacle>,
 }
 

@@ -11,7 +11,7 @@ use crate::devices::virtio::input::Shape;
 use crate::devices::{Context, Device, DeviceInput, DeviceStateError, Emitted, pci, vga};
 use crate::disk::{Disk, Overlay};
 use crate::whole::{AsWhole, Definition};
-use crate::{AgreedTime, FrameOut, RamSize, Scanout, SeatAction};
+use crate::{AGENT_PORT, AgreedTime, FrameOut, RamSize, Scanout, SeatAction};
 
 /// The devices.
 ///
@@ -37,6 +37,8 @@ struct Slot {
     device: Box<dyn Device>,
     /// Its number among the network cards, if it is one.
     nic: Option<u8>,
+    /// Its number among the serial ports, if it is one.
+    serial_port: Option<u8>,
     /// Frames for it that came while it might not access memory. It is no state.
     unheard: u64,
     /// The running machine got the device.
@@ -180,6 +182,21 @@ impl Bus {
         }
         let nic_kind = self.slots[index].kind;
         self.accept(|kind| kind == nic_kind, DeviceInput::Frame(frame), at, memory)
+    }
+
+    /// Bytes for serial port `port`; false if there is none.
+    pub(crate) fn send_serial(&mut self, port: u8, bytes: &[u8], at: AgreedTime, memory: &mut dyn GuestMemory) -> bool {
+        let found = self.slots.iter().find(|slot| slot.serial_port == Some(port));
+        let its_kind = found.map(|slot| slot.kind);
+        self.accept(|kind| Some(kind) == its_kind, DeviceInput::Serial(bytes), at, memory)
+    }
+
+    /// See [`Device::set_clock_lead`].
+    pub(crate) fn set_clock_lead(&mut self, seconds: i64) {
+        if let Some(index) = self.slots.iter().position(|slot| slot.kind == Kind::Cmos) {
+            self.slots[index].device.set_clock_lead(seconds);
+            self.look_at(index);
+        }
     }
 
     /// See [`Device::room_for`].
@@ -467,6 +484,10 @@ impl Slot {
             wires,
             device: kind.build(definition),
             nic: kind.nic(definition),
+            serial_port: match kind.occupant(definition) {
+                Some(Occupant::Agent) => Some(AGENT_PORT),
+                _ => kind.serial_port(),
+            },
             unheard: 0,
             is_added: kind.is_added(definition),
             lines: 0,
@@ -476,7 +497,7 @@ impl Slot {
 
     /// The number by which its outputs name it.
     fn port(&self) -> u8 {
-        self.kind.serial_port().or(self.nic).unwrap_or(0)
+        self.serial_port.or(self.nic).unwrap_or(0)
     }
 
     /// Looks at the device's outputs; true if they changed.

@@ -121,8 +121,12 @@ impl Disk {
 impl Version3 {
     /// The reverse of [`Version3::board`]. `None`: `board` is another one, or is written in another way.
     pub fn of(board: &str) -> Option<Version3> {
-        let mut read = Version3::default();
-        for choice in board.strip_prefix(NAME)?.split(',').skip(1) {
+        let mut choices = board.strip_prefix(NAME)?.split(',');
+        let mut read = Version3 {
+            is_version_4: choices.next() == Some("4"),
+            ..Version3::default()
+        };
+        for choice in choices {
             match choice.split_once('=')? {
                 ("rng", _) => read.lacks_rng = true,
                 ("rtc", minutes) => read.rtc_offset_minutes = minutes.parse().ok()?,
@@ -141,19 +145,20 @@ mod test {
     #[test]
     fn each_machine_has_one_name() {
         let all = Version3 {
+            is_version_4: true,
             lacks_rng: true,
             rtc_offset_minutes: -330,
             boot_loader: Some("\\EFI\\a=b\\c.efi".into()),
         };
         assert_eq!(
             all.board(),
-            "pc-x86-64,hardware=3,rng=off,rtc=-330,loader=\\EFI\\a=b\\c.efi"
+            "pc-x86-64,hardware=4,rng=off,rtc=-330,loader=\\EFI\\a=b\\c.efi"
         );
         for it in [all, Version3::default()] {
             assert_eq!(Version3::of(&it.board()), Some(it));
         }
         for rest in ["0", ",", ",rng=on", ",rtc=0", ",rtc=1,rng=off", ",loader=x", ",usb=on"] {
-            assert_eq!(Version3::of(&format!("{NAME}{rest}")), None, "{rest}");
+            assert_eq!(Version3::of(&format!("{NAME}3{rest}")), None, "{rest}");
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Inspects a machine between two entries: registers by name, memory, disks. Nothing here changes the machine.
 
+use crate::board::Kind;
 use crate::core::Core;
 use crate::cpu::{GuestMemory, KNOWN_CODE_BASE, MemoryBlock, NoMemory};
 use crate::devices::name_state;
@@ -50,6 +51,31 @@ impl Machine {
             named.extend(registers.map(|(name, value)| (format!("{prefix}{name}"), value)));
         }
         named
+    }
+
+    /// Whether it has the guest agent's port, and a real-time clock that follows [`Machine::set_real_time`].
+    #[doc(hidden)]
+    pub fn is_version_4(&self) -> bool {
+        self.defined.definition.is_version_4()
+    }
+
+    /// Whether a guest that boots finds a date.
+    #[doc(hidden)]
+    pub fn has_real_time_clock(&self) -> bool {
+        let mut devices = self.defined.board.devices.iter();
+        devices.any(|device| matches!(device.kind, Kind::Cmos | Kind::Pl031))
+    }
+
+    /// Whether any processor is in ring 3, or at EL0.
+    #[doc(hidden)]
+    pub fn runs_user_code(&self) -> bool {
+        self.all_registers()
+            .iter()
+            .any(|(name, value)| match name.rsplit('.').next() {
+                Some("CS") => value & 3 == 3,
+                Some("PSTATE") => value & 0xc == 0,
+                _ => false,
+            })
     }
 
     /// How many processors there are; `None`: always one.

@@ -100,4 +100,4 @@ pub use state::StateError;
 pub use system::Trace;
 pub use time::TIME_MAX;
 #[doc(hidden)]
-pub use version_3::Version3;
+pub use version_3::{AGENT_PORT, Version3};

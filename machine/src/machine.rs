@@ -334,6 +334,17 @@ impl Machine {
         self.system.trace = trace;
     }
 
+    /// Real time is `ahead_ns` ahead of agreed time, which the real-time clock of hardware version 4 shows. That is no part of the
+    /// machine's state, so call this before each entry.
+    #[doc(hidden)]
+    pub fn set_real_time(&mut self, ahead_ns: i64) {
+        if self.defined.definition.is_version_4() {
+            self.system
+                .bus
+                .set_clock_lead((ahead_ns / 500_000_000 + 1).div_euclid(2));
+        }
+    }
+
     /// A PC goes on with `revision`. A new machine has the latest one.
     #[doc(hidden)]
     pub fn set_revision(&mut self, revision: Revision) {
@@ -356,12 +367,7 @@ impl Machine {
                 bus.receive(*nic, bytes, self.now, memory)
             }
             Input::Frame { .. } => false,
-            Input::Serial { port, bytes } => bus.accept(
-                |kind| kind.serial_port() == Some(*port),
-                DeviceInput::Serial(bytes),
-                self.now,
-                memory,
-            ),
+            Input::Serial { port, bytes } => bus.send_serial(*port, bytes, self.now, memory),
             &Input::Seat { seat, action } if self.options.vga().is_some() => {
                 bus.act_at_vga(seat, action, self.now, memory)
             }

@@ -1,12 +1,18 @@
-//! Hardware version 3 of `pc-x86-64`, and what it leaves open.
+//! Hardware versions 3 and 4 of `pc-x86-64`, and what they leave open.
 
-pub(crate) const NAME: &str = "pc-x86-64,hardware=3";
+pub(crate) const NAME: &str = "pc-x86-64,hardware=";
+
+/// The number of the guest agent's serial port in inputs and outputs. It leaves room for further UARTs.
+#[doc(hidden)]
+pub const AGENT_PORT: u8 = 8;
 
 /// A PC that has all of version 2, and what drivers of other systems than Linux expect.
 #[doc(hidden)]
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Version3 {
+    /// It also has a port for the guest agent, and its real-time clock runs on through pauses of the log.
+    pub is_version_4: bool,
     /// It has no RNG.
     pub lacks_rng: bool,
     /// Its real-time clock starts so far ahead of UTC.
@@ -26,10 +32,8 @@ impl Version3 {
             (self.rtc_offset_minutes != 0).then(|| format!(",rtc={}", self.rtc_offset_minutes)),
             self.boot_loader.as_ref().map(|path| format!(",loader={path}")),
         ];
-        choices
-            .into_iter()
-            .flatten()
-            .fold(NAME.to_owned(), |text, choice| text + &choice)
+        let name = format!("{NAME}{}", if self.is_version_4 { 4 } else { 3 });
+        choices.into_iter().flatten().fold(name, |text, choice| text + &choice)
     }
 
     /// Whether `path` can be the boot loader.

@@ -58,6 +58,10 @@ impl Definition {
         self.version_3.is_some()
     }
 
+    pub(crate) fn is_version_4(&self) -> bool {
+        self.version_3.as_ref().is_some_and(|it| it.is_version_4)
+    }
+
     pub(crate) fn mtu(&self) -> Mtu {
         if self.is_version_3() { Mtu::Jumbo } else { Mtu::Standard }
     }

@@ -6,6 +6,7 @@ use crate::devices::Device;
 use crate::devices::ahci::{self, Ahci};
 use crate::devices::e1000::{self, E1000};
 use crate::devices::pci::config::{Config, Function};
+use crate::devices::virtio::agent::AgentPort;
 use crate::devices::virtio::block::Block;
 use crate::devices::virtio::cluster::ClusterPorts;
 use crate::devices::virtio::empty::Empty;
@@ -34,6 +35,8 @@ pub(crate) enum Occupant {
     Rng,
     /// The built-in CD drive of hardware version 3.
     CdDrive,
+    /// The guest agent's port of hardware version 4.
+    Agent,
     /// Memory that is plugged while the guest runs.
     Mem,
     /// The ports of an aware guest.
@@ -98,6 +101,7 @@ pub(crate) fn occupants(definition: &Definition) -> Vec<Occupant> {
             occupants.push(Occupant::Input(Shape::Tablet, seat));
         }
     }
+    occupants.extend(definition.is_version_4().then_some(Occupant::Agent));
     occupants.extend(definition.added.iter().filter_map(|kind| match kind {
         Added::Card => nics.next().map(Occupant::Net),
         Added::Disk => disks.next().map(Occupant::Disk),
@@ -184,6 +188,7 @@ pub(super) fn build_virtio(slot: u8, definition: &Definition, transport: Transpo
                 transport,
             )
         }
+        Some(Occupant::Agent) => attach(AgentPort::default(), transport),
         Some(Occupant::Cluster) => attach(ClusterPorts::default(), transport),
         Some(Occupant::Gpu(screens)) => attach(Gpu::new(screens.width, screens.height), transport),
         Some(Occupant::Input(shape, seat)) => attach(InputDevice::new(shape, seat), transport),
@@ -200,9 +205,9 @@ pub(crate) fn functions(definition: &Definition) -> Vec<Function> {
             Occupant::CdDrive => (Scsi::ID, 0x01_0000),
             Occupant::Rng => (Rng::ID, 0xff_0000), // no class
             Occupant::Mem => (Mem::ID, 0xff_0000),
-            Occupant::Cluster => (ClusterPorts::ID, 0x07_8000), // a communication controller
-            Occupant::Gpu(_) => (Gpu::ID, 0x03_8000),           // a display controller without VGA
-            Occupant::Input(..) => (InputDevice::ID, 0x09_8000), // an input controller
+            Occupant::Cluster | Occupant::Agent => (ClusterPorts::ID, 0x07_8000), // a communication controller
+            Occupant::Gpu(_) => (Gpu::ID, 0x03_8000),                             // a display controller without VGA
+            Occupant::Input(..) => (InputDevice::ID, 0x09_8000),                  // an input controller
         };
         Function { id, class }
     };

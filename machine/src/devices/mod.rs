@@ -156,6 +156,10 @@ pub trait Device: Send {
     /// show it.
     fn skip(&mut self, _ns: u64) {}
 
+    /// Of a real-time clock: real time is so many seconds ahead of agreed time. [`Device::save`] leaves that out.
+    #[doc(hidden)]
+    fn set_clock_lead(&mut self, _seconds: i64) {}
+
     /// The board's reset line: registers and queues as after power on. Counters that only people read may stay.
     fn reset(&mut self);
 

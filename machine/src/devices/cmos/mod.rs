@@ -24,6 +24,8 @@ pub struct Cmos {
     registers: Registers,
     /// As after power on. Not state: it follows from the definition.
     initial: Registers,
+    /// See [`Device::set_clock_lead`]. The offset in `registers` includes it.
+    lead: i64,
 }
 
 impl Cmos {
@@ -37,6 +39,7 @@ impl Cmos {
         Cmos {
             registers: initial.clone(),
             initial,
+            lead: 0,
         }
     }
 
@@ -45,6 +48,18 @@ impl Cmos {
         self.initial.offset = 60 * i64::from(minutes);
         self.registers.clone_from(&self.initial);
         self
+    }
+
+    fn load(&mut self, registers: Registers) {
+        self.registers = registers;
+        self.registers.offset += self.lead;
+    }
+
+    /// The reverse of [`Cmos::load`].
+    fn state(&self) -> Registers {
+        let mut registers = self.registers.clone();
+        registers.offset -= self.lead;
+        registers
     }
 }
 
@@ -78,9 +93,13 @@ impl Device for Cmos {
     fn accept(&mut self, input: DeviceInput<'_>, _cx: &mut Context<'_>) -> bool {
         let is_clear = matches!(input, DeviceInput::Clear);
         if is_clear {
-            self.registers.clone_from(&self.initial);
+            self.load(self.initial.clone());
         }
         is_clear
+    }
+
+    fn set_clock_lead(&mut self, seconds: i64) {
+        self.registers.offset += seconds - std::mem::replace(&mut self.lead, seconds);
     }
 
     fn reset(&mut self) {
@@ -88,11 +107,11 @@ impl Device for Cmos {
     }
 
     fn save(&self) -> Vec<u8> {
-        encode_state(VERSION, &self.registers)
+        encode_state(VERSION, &self.state())
     }
 
     fn describe(&self) -> serde_json::Value {
-        name_state(&self.registers)
+        name_state(&self.state())
     }
 
     fn restore(&mut self, saved: &[u8]) -> Result<(), DeviceStateError> {
@@ -100,7 +119,7 @@ impl Device for Cmos {
         if !registers.is_sound() {
             return Err(DeviceStateError::Impossible("the CMOS clock is invalid".into()));
         }
-        self.registers = registers;
+        self.load(registers);
         Ok(())
     }
 }

@@ -3,7 +3,7 @@
 //! One part a file or folder: [`mmio`] is the transport, a [`crate::devices::Device`] on the bus made of any
 //! [`VirtioDevice`], and [`pci`] and [`legacy`] are other views of it; [`queue`] walks the rings in guest memory and
 //! [`chain`] the buffers they name; `pace` bounds the work a guest can ask for. The devices, each only its own logic:
-//! [`net`], [`block`], `scsi`, [`rng`], [`gpu`], [`input`], [`mem`], [`cluster`], and [`empty`] for none.
+//! [`net`], [`block`], `scsi`, [`rng`], [`gpu`], [`input`], [`mem`], [`cluster`], `agent`, and [`empty`] for none.
 //!
 //! How data passes: the driver writes QueueNotify. The transport takes chains of buffers from that queue as long as the
 //! device [`VirtioDevice::wants`] one, lets the device [`VirtioDevice::serve`] each of them, and puts it into the used
@@ -18,6 +18,7 @@
 //! VIRTIO_F_EVENT_IDX, which spares interrupts while the driver is at work, and notifications of buffers nobody waits for.
 //! The transitional devices of hardware version 3 also offer VIRTIO_F_INDIRECT_DESC, by which drivers size their queues.
 
+pub(crate) mod agent;
 pub mod block;
 pub mod chain;
 pub mod cluster;
@@ -30,6 +31,7 @@ pub mod mem;
 pub mod mmio;
 pub mod net;
 pub mod pci;
+mod port_control;
 pub mod queue;
 pub mod rng;
 pub(crate) mod scsi;

@@ -16,6 +16,10 @@ mod test;
 
 use super::chain::Chain;
 use super::error::QueueError;
+use super::port_control::{
+    self, CONTROL_RECEIVE, CONTROL_TRANSMIT, DEVICE_ADD, DEVICE_READY, FEATURE_MULTIPORT, PORT_NAME, PORT_OPEN,
+    PORT_READY,
+};
 use super::{Served, VirtioDevice};
 use crate::ClusterView;
 use crate::devices::{Context, DeviceInput, DeviceStateError, decode_state, encode_state, name_state};
@@ -29,24 +33,12 @@ const PORTS: usize = 4;
 const NAME: &str = "org.quorate.cluster.";
 /// Lines that wait for a reader. If more come, each replaces the last one.
 const LINES_MAX: usize = 16;
-/// VIRTIO_CONSOLE_F_MULTIPORT.
-const FEATURE_MULTIPORT: u64 = 1 << 1;
-/// No columns or rows, `max_nr_ports`, no emergency write (virtio 1.2 5.3.4).
-const CONFIG: [u8; 12] = [0, 0, 0, 0, PORTS as u8, 0, 0, 0, 0, 0, 0, 0];
+const CONFIG: [u8; 12] = port_control::config(PORTS as u8);
 /// What it costs to make a line, in bytes moved for each of its bytes.
 const WORK_PER_BYTE: u64 = 64;
 
 /// Queues (virtio 1.2 5.3.2). The one after a port's receive queue is its transmit queue.
 const RECEIVE: [usize; PORTS] = [0, 4, 6, 8];
-const CONTROL_RECEIVE: usize = 2;
-const CONTROL_TRANSMIT: usize = 3;
-
-/// Events of control messages (virtio 1.2 5.3.6.2).
-const DEVICE_READY: u16 = 0;
-const DEVICE_ADD: u16 = 1;
-const PORT_READY: u16 = 3;
-const PORT_OPEN: u16 = 6;
-const PORT_NAME: u16 = 7;
 
 /// The ports. Every field is state.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -102,8 +94,7 @@ impl ClusterPorts {
     }
 
     /// Handles a control message of the driver; returns how much work that was.
-    fn obey(&mut self, message: u64) -> u64 {
-        let (port, event, value) = (message as u32 as usize, (message >> 32) as u16, message >> 48);
+    fn obey(&mut self, (event, port, value): (u16, usize, u16)) -> u64 {
         match (event, port, value) {
             (DEVICE_READY, _, 1) => self.control.extend((0..PORTS as u8).map(|port| (port, DEVICE_ADD))),
             (PORT_READY, ..PORTS, 1) => self.control.extend([(port as u8, PORT_OPEN), (port as u8, PORT_NAME)]),
@@ -123,11 +114,7 @@ impl ClusterPorts {
     fn take(&mut self, queue: usize, room: u64) -> Option<Vec<u8>> {
         if queue == CONTROL_RECEIVE {
             let (port, event) = self.control.pop_first()?;
-            let mut message = vec![port, 0, 0, 0, event as u8, 0, 1, 0];
-            if event == PORT_NAME {
-                message.extend(format!("{NAME}{port}").bytes());
-            }
-            return Some(message);
+            return Some(port_control::message(port, event, &format!("{NAME}{port}")));
         }
         let lines = self.ports[port_of(queue)?].as_mut()?;
         let mut line = lines.pop_front()?;
@@ -169,9 +156,7 @@ impl VirtioDevice for ClusterPorts {
 
     fn serve(&mut self, queue: usize, chain: &Chain, _: u64, cx: &mut Context<'_>) -> Result<Served, QueueError> {
         if queue == CONTROL_TRANSMIT {
-            let mut message = [0; 8];
-            chain.reader().read(cx.memory(), &mut message)?;
-            let moved = self.obey(u64::from_le_bytes(message));
+            let moved = self.obey(port_control::read(chain, cx)?);
             return Ok(Served { written: 0, moved });
         }
         let bytes = self.take(queue, chain.writable_bytes()).unwrap_or_default();

@@ -72,6 +72,18 @@ fn the_guest_sets_it_and_a_reset_does_not() {
 }
 
 #[test]
+fn it_follows_real_time_and_saves_no_lead() {
+    let mut bench = bench(0);
+    assert_eq!(get(&mut bench, TIME[1]), 0);
+    let saved = bench.device.save();
+    bench.device.set_clock_lead(7 * 60);
+    bench.device.reset();
+    assert_eq!((get(&mut bench, TIME[1]), bench.device.save()), (7, saved.clone()));
+    bench.device.restore(&saved).unwrap();
+    assert_eq!(get(&mut bench, TIME[1]), 7);
+}
+
+#[test]
 fn hours_that_do_not_exist_are_shown_somehow() {
     let mut bench = bench(0);
     put(&mut bench, REGISTER_B, B_SET | B_BINARY | B_24_HOURS);

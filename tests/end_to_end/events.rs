@@ -78,6 +78,10 @@ fn a_lost_host_is_told_and_remembered(setup: &Setup) {
         [1, 2].contains(&code) && line.ends_with("| spare_hosts=0;1:;0:\n") && line.lines().count() == 1,
         "{line}"
     );
+    for words in ["check --plugin --warning 3", "check --plugin -t 0.001"] {
+        let (code, line) = on_host(&lab, other, words);
+        assert!(code == 3 && line.starts_with("QUORATE UNKNOWN"), "{line}");
+    }
     assert!(on_host(&lab, other, "node drain").1.contains("do not stop this host"));
 
     let others = [other, (other + 1) % 3];
@@ -119,7 +123,9 @@ fn text_stays_text_for_each_kind_of_target() {
         files.path().display(),
         Certificates::make(files.path(), "IP:10.9.0.254", "nobody"),
     );
-    let lines = format!("export SSL_CERT_FILE={at}/ca.crt\n{}", portable_tls_on(1));
+    // No proxy listens there, so only a webhook that avoids it works.
+    let proxy = "HTTPS_PROXY=http://10.9.0.254:1 NO_PROXY=10.9.0.254,10.9.0.253";
+    let lines = format!("export SSL_CERT_FILE={at}/ca.crt {proxy}\n{}", portable_tls_on(1));
     let Some((lab, _files)) = start_wrapped(small(), &lines) else {
         return;
     };
@@ -145,6 +151,7 @@ fn text_stays_text_for_each_kind_of_target() {
     event(&lab, 0, "history-begins");
     for (url, fault) in [
         (&*hook.url("moved"), "301"),
+        (&hook.url("busy"), "429 Too Many Requests: slow down"),
         ("https://10.9.0.253/secret", "certificate"),
         (&hook.url("hangs"), "15 s"),
     ] {
@@ -156,7 +163,7 @@ fn text_stays_text_for_each_kind_of_target() {
         );
     }
     lab.prints(1, &["notify", "add", "page", "--command", &format!("{at}/page")]);
-    let formats = ["json", "ntfy", "slack"];
+    let formats = ["json", "ntfy", "slack", "gotify", "discord", "teams", "telegram"];
     for format in formats {
         lab.prints(
             2,
@@ -165,13 +172,15 @@ fn text_stays_text_for_each_kind_of_target() {
                 "add",
                 format,
                 "--webhook",
-                &format!("https://ann:b%40d@10.9.0.254/{format}"),
+                &format!("https://ann:b%40d@10.9.0.254/{format}?chat_id=7"),
                 "--format",
                 format,
             ],
         );
     }
-    assert_eq!(lab.prints(0, &["notify", "test"]).matches("sent").count(), 12);
+    assert_eq!(lab.prints(0, &["notify", "test"]).matches("sent").count(), 24);
+    lab.prints(1, &["notify", "add", "busy", "--webhook", &hook.url("busy")]);
+    let requests = hook.posted("busy").len();
     assert!(
         !lab.quorate(1, &["backup", &format!("/proc/{ODD}")])
             .output()
@@ -185,13 +194,16 @@ fn text_stays_text_for_each_kind_of_target() {
     lab.wait("all", || {
         formats.iter().all(|it| find(it).is_some()) && std::fs::read_to_string(&told).unwrap().contains(SHOWN)
     });
-    let [json, ntfy, slack] = formats.map(|it| find(it).unwrap());
+    let [json, ntfy, slack, gotify, discord, teams, telegram] = formats.map(|it| find(it).unwrap());
     let field = |body: &str, key: &str| {
-        serde_json::from_str::<Value>(body).unwrap()[key]
-            .as_str()
-            .unwrap()
-            .to_owned()
+        let all: Value = serde_json::from_str(body).unwrap();
+        all.pointer(&format!("/{key}")).unwrap().as_str().unwrap().to_owned()
     };
+    for (posted, key) in [(&gotify, "message"), (&discord, "content"), (&telegram, "text")] {
+        assert!(field(&posted.body, key).contains(SHOWN), "{posted:?}");
+    }
+    assert!(discord.body.contains(r#""allowed_mentions":{"parse":[]}"#) && field(&telegram.body, "chat_id") == "7");
+    assert!(field(&teams.body, "attachments/0/content/body/0/inlines/0/text").starts_with("[quorate] test: a backup"));
     assert!(field(&json.body, "body").contains(SHOWN) && field(&slack.body, "text").contains("&lt;!channel&gt;"));
     assert!(ntfy.body.contains(SHOWN) && !ntfy.head.contains("Bcc"));
     assert!(
@@ -200,6 +212,7 @@ fn text_stays_text_for_each_kind_of_target() {
     );
     lab.prints(1, &["backup", &format!("{at}/backups")]);
     lab.wait("the end", || hook.has_told("json", "backup-works node1"));
+    assert_eq!(hook.posted("busy").len(), requests + 1);
     tls.kill().and_then(|()| tls.wait()).unwrap();
 }
 

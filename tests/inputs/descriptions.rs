@@ -7,7 +7,7 @@ use crate::{PC, Site, says};
 
 /// What all descriptions here say: the system is on the second disk, and the first one is larger than its image.
 const MACHINE: &str =
-    "cpu = 'v3'\nhardware = 3\nram_mb = 512\ncpus = 2\nnic_model = 'e1000'\nmac = '00:50:56:01:02:03'\ncdrom = 'cd.iso'
+    "cpu = 'v3'\nhardware = 4\nram_mb = 512\ncpus = 2\nnic_model = 'e1000'\nmac = '00:50:56:01:02:03'\ncdrom = 'cd.iso'
     boot_order = ['disk1']\nvga_bios = '/usr/share/seabios/vgabios-stdvga.bin'\nscreen = {}
     disk = [{ image = 'data.raw', bus = 'ahci' }, { image = 'disk.raw', bus = 'ahci' }]";
 

@@ -182,7 +182,7 @@ fn an_appliance_brings_its_memory_and_its_disks_in_their_order() {
              qemu-img convert -O vmdk -o subformat=streamOptimized disk.raw z.vmdk
              tar cf a.ova a.ovf data.vmdk.gz z.vmdk; tar cf lacking.ova a.ovf z.vmdk",
     );
-    let clean = format!("{PC}cpu = 'v3'\nhardware = 3\nram_mb = 2048\ncpus = 2\nnic_model = 'e1000'\nvga_bios = '/usr/share/seabios/vgabios-stdvga.bin'\nscreen = {{}}
+    let clean = format!("{PC}cpu = 'v3'\nhardware = 4\nram_mb = 2048\ncpus = 2\nnic_model = 'e1000'\nvga_bios = '/usr/share/seabios/vgabios-stdvga.bin'\nscreen = {{}}
          disk = [{{ image = 'disk.raw', bus = 'ahci' }}, {{ image = 'data.raw', bus = 'ahci' }}]");
     assert_eq!(site.imported("a.ova").unwrap(), site.digest(&clean).unwrap());
     site.write("a.ovf", description(&["z.vmdk"]).replace(">2<", ">12<"));

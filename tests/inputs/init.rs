@@ -44,7 +44,7 @@ fn an_image_needs_no_settings_and_keeps_its_holes() {
         (
             "--guest guest.toml",
             "disk.raw",
-            "ram_mb = 512|hardware = 3|x86-64-v3|door.guest/vgabios-stdvga.bin",
+            "ram_mb = 512|hardware = 4|x86-64-v3|door.guest/vgabios-stdvga.bin",
         ),
     ] {
         let printed = on_new_host(&site, &format!("{INIT} door {options}; quorate check-config")).unwrap();

@@ -52,13 +52,13 @@ fn a_cd_is_in_a_drive_and_the_image_of_a_usb_stick_is_not() {
     assert!(printed.contains("\ncdrom = "), "{printed}");
     assert_eq!(devices(&site, &printed), [0, 0, 1], "the built-in drive has no number");
     assert_eq!(
-        devices(&site, &printed.replace("hardware = 3", "hardware = 2")),
+        devices(&site, &printed.replace("hardware = 4", "hardware = 2")),
         [0, 1, 1]
     );
     let virtio = site.sh("quorate import cd.iso --devices virtio");
     assert_eq!(devices(&site, &virtio), [0; 3]);
     assert_eq!(
-        devices(&site, &virtio.replace("hardware = 3", "hardware = 2")),
+        devices(&site, &virtio.replace("hardware = 4", "hardware = 2")),
         [0, 1, 0]
     );
     let with = |image: &str| devices(&site, &format!("{PC}hardware = 2\ncdrom = '{image}'"));

@@ -2,7 +2,9 @@
 
 mod plugin;
 
-use std::path::Path;
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+use std::sync::mpsc;
 use std::time::Duration;
 
 use clap::Args;
@@ -13,16 +15,19 @@ use quorate_manage::survey;
 use quorate_recorder::site::Site;
 use quorate_store::{Finding, Verdict};
 
+use super::machines::{self, Machine};
 use super::{Exit, Failure};
 use crate::output::{findings_table, print, print_json, wrong};
 use crate::values::seconds;
 
+const STORE_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// How to look.
 #[derive(Debug, Args)]
 pub(super) struct CheckArgs {
-    /// Timeout for reaching the database
-    #[arg(long = "timeout", alias = "patience", value_name = "SECONDS", value_parser = seconds, default_value = "5")]
-    time_limit: Duration,
+    /// Timeout for reaching the database [default: 5]; with --plugin, for the whole check [default: none]
+    #[arg(long = "timeout", short, alias = "patience", value_name = "SECONDS", value_parser = seconds)]
+    timeout: Option<Duration>,
     /// Print a JSON list
     #[arg(long)]
     json: bool,
@@ -31,8 +36,28 @@ pub(super) struct CheckArgs {
     pub(super) plugin: bool,
 }
 
+impl CheckArgs {
+    fn findings(&self, site: &Site) -> Result<Vec<Finding>, Failure> {
+        findings(site, &survey::now(site)?, self.timeout.unwrap_or(STORE_TIMEOUT))
+    }
+}
+
+pub(super) fn check_all(arguments: &CheckArgs, machines: &[Machine]) -> Result<(), Failure> {
+    if !arguments.json {
+        return machines::each_headed(machines, |machine| check(arguments, &machine.site()?));
+    }
+    machines::each_as_json(machines, |machine, all| {
+        let found = machine.site().and_then(|site| arguments.findings(&site));
+        let shown = found
+            .clone()
+            .unwrap_or_else(|failure| vec![of_failure(&failure, Verdict::Wrong)]);
+        all.extend(shown.iter().map(|it| serde_json::json!(it)));
+        verdict(&found?)
+    })
+}
+
 pub(super) fn check(arguments: &CheckArgs, site: &Site) -> Result<(), Failure> {
-    let findings = match survey::now(site).and_then(|seen| findings(site, &seen, arguments.time_limit)) {
+    let findings = match arguments.findings(site) {
         Err(failure) if arguments.json => return print_json(&[of_failure(&failure, Verdict::Wrong)]).and(Err(failure)),
         findings => findings?,
     };
@@ -51,6 +76,10 @@ fn show(arguments: &CheckArgs, findings: &[Finding]) -> Result<(), Failure> {
     } else {
         print(findings_table(findings).as_bytes())?;
     }
+    verdict(findings)
+}
+
+fn verdict(findings: &[Finding]) -> Result<(), Failure> {
     match wrong(findings) {
         0 => Ok(()),
         count => Err(Failure::new(
@@ -61,20 +90,53 @@ fn show(arguments: &CheckArgs, findings: &[Finding]) -> Result<(), Failure> {
     }
 }
 
-/// Returns the exit code.
-pub(super) fn as_plugin(arguments: &CheckArgs, site: Result<Site, Failure>) -> u8 {
-    let judged = site.and_then(|site| {
+/// Judges the machines with the settings in `files` side by side. Returns the exit code.
+pub(super) fn as_plugin(arguments: &CheckArgs, files: Vec<Result<PathBuf, Failure>>) -> u8 {
+    let store_timeout = arguments
+        .timeout
+        .map_or(STORE_TIMEOUT, |all| STORE_TIMEOUT.min(all / 4));
+    let judge = move |file: Result<PathBuf, Failure>| {
+        let site = Site::load(&file?)?;
         let seen = survey::now(&site)?;
         // Without a quorum the other checks wait for longer than a plugin may.
         let findings = match seen.tolerance().is_some_and(|it| it.spare_hosts < 0) {
             true => Vec::new(),
-            false => findings(&site, &seen, arguments.time_limit)?,
+            false => findings(&site, &seen, store_timeout)?,
         };
-        Ok(plugin::judge(&site.machine, findings, seen.tolerance()))
-    });
-    let (code, line) =
-        judged.unwrap_or_else(|failure| plugin::judge("", vec![of_failure(&failure, Verdict::Unknown)], None));
-    print(line.as_bytes()).map_or(3, |()| code)
+        Ok(plugin::Judged::of(&site.machine, findings, seen.tolerance()))
+    };
+    let unknown = |failure: Failure| plugin::Judged::of("", vec![of_failure(&failure, Verdict::Unknown)], None);
+    let ((done, results), count, begun) = (mpsc::channel(), files.len(), std::time::Instant::now());
+    for file in files {
+        let done = done.clone();
+        std::thread::spawn(move || done.send(judge(file).unwrap_or_else(unknown)).is_ok());
+    }
+    drop(done);
+    let late = || {
+        unknown(Failure::new(
+            Exit::Temporary,
+            "the check has not ended within its timeout",
+            "",
+        ))
+    };
+    let next = |_| match arguments.timeout {
+        Some(all) => results
+            .recv_timeout(all.saturating_sub(begun.elapsed()))
+            .unwrap_or_else(|_| late()),
+        None => results.recv().unwrap_or_else(|_| late()),
+    };
+    let (code, line) = plugin::line((0..count).map(next).collect());
+    print(line.as_bytes()).map_or(plugin::UNKNOWN, |()| code)
+}
+
+/// The exit code for wrong `arguments`, if they ask for a plugin. Its reader sees only standard output.
+pub(super) fn plugin_usage(arguments: &[OsString], error: &clap::Error) -> Option<u8> {
+    arguments.iter().find(|it| *it == "--plugin" || *it == "--nagios")?;
+    let why = error.render().to_string();
+    let why = why.lines().next().unwrap_or_default().trim_start_matches("error: ");
+    let finding = Finding::new("usage", why, Verdict::Unknown, "");
+    let (code, line) = plugin::line(vec![plugin::Judged::of("", vec![finding], None)]);
+    Some(print(line.as_bytes()).map_or(plugin::UNKNOWN, |()| code))
 }
 
 fn of_failure(failure: &Failure, verdict: Verdict) -> Finding {

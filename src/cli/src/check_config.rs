@@ -29,10 +29,10 @@ pub(super) fn check_config(config: &Config) -> Result<(), Failure> {
     }
     let guest = &config.cluster.guest;
     if guest.board == "pc-x86-64" && guest.hardware.is_none() {
-        text += "# this PC has hardware version 1; most systems besides Linux need hardware = 3 in [guest]: see guests.md\n";
+        text += "# this PC has hardware version 1; most systems besides Linux need hardware = 4 in [guest]: see guests.md\n";
     }
     if guest.hardware == Some(2) {
-        text += "# this PC has hardware version 2; the virtio drivers of FreeBSD need hardware = 3 in [guest]: see guests.md\n";
+        text += "# this PC has hardware version 2; the virtio drivers of FreeBSD need hardware = 4 in [guest]: see guests.md\n";
     }
     if config.cluster.checkpoint.every_s.is_none() {
         text += "# the settings have no every_s, so checkpoints come by need, and its value above does not apply\n";

@@ -68,7 +68,7 @@ pub(crate) struct NetworkArgs {
         required_unless_present = "bridge"
     )]
     external: Vec<IpAddr>,
-    /// Instead of --external: attach the guest to this bridge, which must exist on every host, without NAT. Repeat it for each further NIC
+    /// Instead of --external: attach the guest to this bridge, which must exist on every host, without NAT. init takes one for each NIC
     #[arg(long, value_name = "BRIDGE", conflicts_with_all = ["external", "prefix", "forward", "dns", "mtu"])]
     bridge: Vec<String>,
     /// The guest's IPv6 network: a /64 that is routed to the nodes
@@ -84,6 +84,19 @@ pub(crate) struct NetworkArgs {
     /// The MTU of the guest's network [default: 1500, or the lower MTU of this host's network]
     #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u16).range(576..=1500))]
     mtu: Option<u16>,
+}
+
+impl From<NetworkArgs> for NewNetwork {
+    fn from(it: NetworkArgs) -> NewNetwork {
+        NewNetwork {
+            external: it.external,
+            bridge: it.bridge,
+            prefix: it.prefix,
+            forward: it.forward,
+            dns: it.dns,
+            mtu: it.mtu,
+        }
+    }
 }
 
 /// What the machine runs.
@@ -182,14 +195,7 @@ pub(super) fn init(it: InitArgs) -> Result<(), Failure> {
         this: it.this,
         ssh,
         start: it.start.start(),
-        network: NewNetwork {
-            external: network.external,
-            bridge: network.bridge,
-            prefix: network.prefix,
-            forward: network.forward,
-            dns: network.dns,
-            mtu: network.mtu,
-        },
+        network: network.into(),
         guest: NewGuest {
             image: guest.image,
             backing: guest.backing,

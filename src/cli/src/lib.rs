@@ -25,6 +25,7 @@ mod init;
 mod list;
 mod log;
 mod logging;
+mod machines;
 mod member;
 mod meter;
 mod migrate;
@@ -79,7 +80,8 @@ struct Cli {
     /// This node's settings file [default: /etc/quorate/node.toml, or node.toml of the machine]
     #[arg(long, short, global = true, help_heading = "Global options", value_name = "FILE")]
     config: Option<PathBuf>,
-    /// The machine; its settings are in /etc/quorate/NAME [default: the only machine on this host]
+    /// The machine; its settings are in /etc/quorate/NAME [default: the only one on this host; all for status, check, events, wait,
+    /// notify and node drain]
     #[arg(long, short, global = true, help_heading = "Global options", value_name = "NAME")]
     machine: Option<String>,
     #[command(subcommand)]
@@ -217,8 +219,12 @@ enum GuestCommand {
     Reboot(power::PowerArgs),
     /// Write the guest's disks as qcow2 or raw images
     Export(export::ExportArgs),
-    /// Press the guest's power button: a guest that handles it shuts down
+    /// Ask the guest to shut down, through its agent or its power button, and do not wait
     Shutdown(admin::ButtonArgs),
+    /// Let the guest's agent discard the unused blocks of its file systems
+    Trim(power::PowerArgs),
+    /// Give the guest another NIC
+    AddNic(config::disks::NicArgs),
     /// Change the memory or the number of vCPUs
     Set(config::set::SetArgs),
     /// Grow a disk
@@ -278,7 +284,7 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
                 // Help and version are no errors. Printing fails only when nobody reads.
                 let _ = error.print();
                 return if error.use_stderr() {
-                    Exit::Usage.into()
+                    check::plugin_usage(&arguments, &error).map_or(Exit::Usage.into(), ExitCode::from)
                 } else {
                     Exit::Done.into()
                 };
@@ -286,27 +292,74 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         };
     let own =
         settings(cli.config.as_deref(), cli.machine.as_deref()).map(|file| member::witness_file(&file).unwrap_or(file));
-    if let Command::Check(arguments @ check::CheckArgs { plugin: true, .. }) = &cli.command {
-        return check::as_plugin(arguments, own.and_then(|file| Ok(Site::load(&file)?))).into();
-    }
-    let ((command, event), post) = (recorded.unzip(), |event| {
-        quorate_manage::events::post(own.as_ref().ok()?, event)
+    let several = cli.covers_host(own.is_ok()).then(machines::several).flatten();
+    let files = several.as_ref().map_or(vec![own.clone()], |all| {
+        all.iter().map(|it| Ok(it.file.clone())).collect()
     });
-    event.and_then(post);
+    if let Command::Check(arguments @ check::CheckArgs { plugin: true, .. }) = &cli.command {
+        return check::as_plugin(arguments, files).into();
+    }
+    let ((command, event), post) = (recorded.unzip(), |event: quorate_history::Event| {
+        files
+            .iter()
+            .flatten()
+            .for_each(|file| _ = quorate_manage::events::post(file, event.clone()));
+    });
+    event.into_iter().for_each(post);
     if !matches!(cli.command, Command::Run(_) | Command::Store(_) | Command::Recorder) {
         logging::start_quiet();
         quorate_manage::report::to(&output::Terminal);
         quorate_guest::files::progress::observe(meter::show);
     }
-    let Err(failure) = dispatch(cli, own.clone()) else {
+    let done = match several {
+        Some(all) => dispatch_to_all(cli.command, &all),
+        None => dispatch(cli, own),
+    };
+    let Err(failure) = done else {
         return Exit::Done.into();
     };
     if !failure.is_told() {
         logging::say(Level::ERROR, &failure);
     }
     let exit_code = failure.exit as u8;
-    command.and_then(|command| post(quorate_history::Event::CommandFailed { command, exit_code }));
+    command
+        .into_iter()
+        .for_each(|command| post(quorate_history::Event::CommandFailed { command, exit_code }));
     failure.exit.into()
+}
+
+impl Cli {
+    /// Whether it is for all machines of this host. `has_default`: only one of them has a node here.
+    fn covers_host(&self, has_default: bool) -> bool {
+        let is_named = self.config.is_some() || self.machine.is_some();
+        match &self.command {
+            _ if is_named => false,
+            // Scripts expect one object where they have always got one.
+            Command::Status(it) => it.is_of_this_host() && !it.asks_database() && !(it.json && has_default),
+            Command::Notify(notify::NotifyCommand::List { json: true }) => !has_default,
+            Command::Node(it) => it.is_for_host() && !has_default,
+            Command::Check(_) | Command::Events(_) | Command::Notify(_) => true,
+            _ => false,
+        }
+    }
+}
+
+/// For a command that [covers the host](Cli::covers_host).
+fn dispatch_to_all(command: Command, all: &[machines::Machine]) -> Result<(), Failure> {
+    match command {
+        Command::Status(arguments) => status::of_all(&arguments, all),
+        Command::Check(arguments) => check::check_all(&arguments, all),
+        Command::Notify(command) => notify::notify_all(command, all),
+        Command::Node(command) => machines::each_headed(all.iter().filter(|it| it.has_node()), |it| {
+            node::node(&command, &Ok(it.file.clone()))
+        }),
+        Command::Events(arguments) => {
+            let mut sites = Vec::new();
+            let loaded = machines::each(all, |it| it.site().map(|site| sites.push(site)));
+            events::events(&arguments, &sites).and(loaded)
+        }
+        other => unreachable!("{other:?} is for one machine"),
+    }
 }
 
 /// `own`: the settings of this host's node or witness.
@@ -331,13 +384,13 @@ fn dispatch(cli: Cli, own: Result<PathBuf, Failure>) -> Result<(), Failure> {
         Command::Check(arguments) if named.is_none() && has_no_machine()? => check::check_host(&arguments),
         Command::Check(arguments) => check::check(&arguments, &Site::load(&own?)?),
         Command::Recorder => recorder::run(&own?),
-        Command::Events(arguments) => events::events(&arguments, &Site::load(&own?)?),
+        Command::Events(arguments) => events::events(&arguments, &[Site::load(&own?)?]),
         Command::Notify(command) => notify::notify(command, &Site::load(&own?)?),
         Command::Wait(arguments) => wait::wait(&arguments, named.is_some(), own),
         Command::Drill(_) if witness()?.is_some() => Err(drill::on_witness()),
         Command::Drill(arguments) => drill::drill(&arguments, || Ok(Site::load(&file()?)?)),
         Command::Uplinks => tap::uplinks(&of_service()?),
-        Command::Lan => quorate_root::lan(|| Ok(Config::for_root(&file()?)?)),
+        Command::Lan => quorate_root::lan(&file()?),
         Command::Tap { remove: false } => tap::create(&of_service()?),
         Command::Tap { remove: true } => tap::remove(&of_service()?),
         Command::Demo(arguments) => demo::run(&arguments),
@@ -404,6 +457,8 @@ fn guest(command: GuestCommand, file: impl Fn() -> Result<PathBuf, Failure>) -> 
         GuestCommand::Start(arguments) => power::start(&arguments, config),
         GuestCommand::Stop(arguments) => power::stop(&arguments, config),
         GuestCommand::Reboot(arguments) => power::reboot(&arguments, config),
+        GuestCommand::Trim(arguments) => power::trim(&arguments, config),
+        GuestCommand::AddNic(arguments) => config::disks::add_nic(arguments, file),
         GuestCommand::Export(arguments) => export::export(&arguments, &config()?),
         GuestCommand::Shutdown(arguments) => admin::shutdown(&arguments, config),
         GuestCommand::Set(arguments) => config::set::set(&arguments, file),

@@ -141,19 +141,26 @@ fn of_node(config: Config) -> Result<(Settings, LogSettings), Failure> {
 
 /// `quorate status` on a witness.
 pub(super) fn report(site: &Site, json: bool) -> Result<(), Failure> {
+    if json {
+        return print_json(&as_json(site)?);
+    }
     let seen = survey::now(site)?;
     let survey = survey::of_witness(site, &seen)?;
-    if json {
-        return print_json(&Judged {
-            machine: &site.machine,
-            store_members: MemberStatus::all_of(survey),
-            tolerance: &survey.tolerance,
-            hosts: HostCondition::of_all(&survey.health, &survey.reports),
-            health: crate::health::keys(&survey.health),
-        });
-    }
+    let troubles = String::from_iter(survey.guest.iter().map(|it| format!("{}: {it}\n", site.machine)));
     let (name, machine, health) = (&site.host, &site.machine, crate::health::show(&survey.health));
-    print(format!("{name} is a witness of {machine}\n{health}{}", show(survey)).as_bytes())
+    print(format!("{troubles}{name} is a witness of {machine}\n{health}{}", show(survey)).as_bytes())
+}
+
+pub(super) fn as_json(site: &Site) -> Result<serde_json::Value, Failure> {
+    let seen = survey::now(site)?;
+    let survey = survey::of_witness(site, &seen)?;
+    Ok(serde_json::json!(Judged {
+        machine: &site.machine,
+        store_members: MemberStatus::all_of(survey),
+        tolerance: &survey.tolerance,
+        hosts: HostCondition::of_all(&survey.health, &survey.reports),
+        health: crate::health::keys(&survey.health),
+    }))
 }
 
 #[derive(serde::Serialize)]

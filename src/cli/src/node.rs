@@ -61,6 +61,13 @@ pub(super) enum NodeCommand {
     },
 }
 
+impl NodeCommand {
+    /// Whether it is for all nodes of this host, unless a machine is named.
+    pub(super) fn is_for_host(&self) -> bool {
+        matches!(self, NodeCommand::Drain { socket, .. } | NodeCommand::Undrain { socket } if !socket.is_named())
+    }
+}
+
 /// `own`: the settings of this host's node or witness.
 pub(super) fn node(command: &NodeCommand, own: &Result<PathBuf, Failure>) -> Result<(), Failure> {
     let file = || crate::member::unless_witness(own.clone()?);

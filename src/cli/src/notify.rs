@@ -10,6 +10,7 @@ use quorate_history::{Change, ChangeError, Format, Target, Text, span};
 use quorate_recorder::delivery;
 use quorate_recorder::site::Site;
 
+use crate::machines::{self, Machine};
 use crate::output::{print, print_json};
 use crate::values::seconds;
 use crate::{Exit, Failure};
@@ -17,9 +18,9 @@ use quorate_manage::events::ask;
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(40);
 
-#[derive(Debug, Subcommand)]
+#[derive(Debug, Clone, Subcommand)]
 pub(super) enum NotifyCommand {
-    /// Set a target up for all hosts, or replace one
+    /// Set a target up for all hosts, or replace one; without --machine, for all machines of this host
     Add(AddArgs),
     /// Remove a target from all hosts
     Remove {
@@ -54,7 +55,7 @@ pub(super) enum NotifyCommand {
 
 type Limit = Option<u64>;
 
-#[derive(Debug, Args)]
+#[derive(Debug, Clone, Args)]
 #[command(group = ArgGroup::new("kind").required(true))]
 pub(super) struct AddArgs {
     /// A name for the target
@@ -81,7 +82,8 @@ pub(super) struct AddArgs {
 }
 
 fn formats() -> impl TypedValueParser<Value = Format> {
-    PossibleValuesParser::new(["json", "ntfy", "slack"]).try_map(|word| serde_json::from_value(word.into()))
+    PossibleValuesParser::new(["json", "ntfy", "slack", "gotify", "discord", "teams", "telegram"])
+        .try_map(|word| serde_json::from_value(word.into()))
 }
 
 fn name(text: &str) -> Result<String, &'static str> {
@@ -102,16 +104,54 @@ fn backup_within(text: &str) -> Result<Limit, String> {
     }
 }
 
-pub(super) fn notify(command: NotifyCommand, site: &Site) -> Result<(), Failure> {
+pub(super) fn notify_all(command: NotifyCommand, machines: &[Machine]) -> Result<(), Failure> {
     match command {
         NotifyCommand::Add(arguments) => {
             let (name, target) = (Text::from(&arguments.name), target(arguments)?);
-            let done = format!(
-                "target {name} is set up: {}; try it with `quorate notify test {name}`",
-                delivery::destination(&target)
-            );
-            change(site, vec![Change::Add(name, target)], &done)
+            machines::each_headed(machines, |it| add(&it.site()?, &name, &target))
         }
+        NotifyCommand::List { json: true } => machines::each_as_json(machines, |it, all| {
+            all.push(as_json(&ask(&it.site()?, &Request::State, ANSWER_WITHIN)?));
+            Ok(())
+        }),
+        NotifyCommand::Test { name, json: true } => {
+            let name = name.map(Text::from);
+            machines::each_as_json(having(machines, name.as_ref()), |it, all| {
+                let trials = trials(&it.site()?, name.clone())?;
+                all.extend(trials.iter().map(|trial| serde_json::json!(trial)));
+                verdict(&trials)
+            })
+        }
+        NotifyCommand::Remove { ref name }
+        | NotifyCommand::Test {
+            name: Some(ref name), ..
+        } => machines::each_headed(having(machines, Some(&name.into())), |it| {
+            notify(command.clone(), &it.site()?)
+        }),
+        _ => machines::each_headed(machines, |it| notify(command.clone(), &it.site()?)),
+    }
+}
+
+/// The `machines` that may have the target with this `name`; all if none has it, so that each says so.
+fn having<'a>(machines: &'a [Machine], name: Option<&Text>) -> Vec<&'a Machine> {
+    let state = |machine: &Machine| ask::<State>(&machine.site()?, &Request::State, ANSWER_WITHIN);
+    let has = |it: &&Machine| name.is_none_or(|name| state(it).map_or(true, |it| it.targets.contains_key(name)));
+    Some(Vec::from_iter(machines.iter().filter(has)))
+        .filter(|it| !it.is_empty())
+        .unwrap_or_else(|| machines.iter().collect())
+}
+
+fn add(site: &Site, name: &Text, target: &Target) -> Result<(), Failure> {
+    let done = format!(
+        "target {name} is set up: {}; try it with `quorate notify test {name}`",
+        delivery::destination(target)
+    );
+    change(site, vec![Change::Add(name.clone(), target.clone())], &done)
+}
+
+pub(super) fn notify(command: NotifyCommand, site: &Site) -> Result<(), Failure> {
+    match command {
+        NotifyCommand::Add(arguments) => add(site, &Text::from(&arguments.name), &target(arguments)?),
         NotifyCommand::Remove { name } => change(
             site,
             vec![Change::Remove((&name).into())],
@@ -189,20 +229,20 @@ fn table(header: [&str; 3], rows: impl Iterator<Item = [String; 3]>) -> String {
         .trim_fmt()
 }
 
-fn list(
-    State {
+fn as_json(it: &State) -> serde_json::Value {
+    serde_json::json!({ "targets": it.targets, "grace_ms": it.grace_ms, "backup_within_ms": it.backup_within_ms })
+}
+
+fn list(state: &State, json: bool) -> Result<(), Failure> {
+    if json {
+        return print_json(&as_json(state));
+    }
+    let State {
         targets,
         grace_ms,
         backup_within_ms,
         ..
-    }: &State,
-    json: bool,
-) -> Result<(), Failure> {
-    if json {
-        return print_json(
-            &serde_json::json!({ "targets": targets, "grace_ms": grace_ms, "backup_within_ms": backup_within_ms }),
-        );
-    }
+    } = state;
     let rows = targets
         .iter()
         .map(|(name, it)| [name, &it.destination, &it.fault.clone().unwrap_or_default()].map(Text::to_string));
@@ -224,7 +264,7 @@ fn list(
     )
 }
 
-fn test(site: &Site, target: Option<Text>, json: bool) -> Result<(), Failure> {
+fn trials(site: &Site, target: Option<Text>) -> Result<Vec<Trial>, Failure> {
     let what = format!("there is no target {}", target.clone().unwrap_or("yet".into()));
     let trials: Vec<Trial> = ask(
         site,
@@ -234,12 +274,21 @@ fn test(site: &Site, target: Option<Text>, json: bool) -> Result<(), Failure> {
         },
         ANSWER_WITHIN,
     )?;
+    let none = || Failure::new(Exit::Usage, what, "`quorate notify add` sets one up");
+    Some(trials).filter(|it| !it.is_empty()).ok_or_else(none)
+}
+
+fn test(site: &Site, target: Option<Text>, json: bool) -> Result<(), Failure> {
+    let trials = trials(site, target)?;
     let row = |it: &Trial| [&it.host, &it.target, &it.fault.clone().unwrap_or("sent".into())].map(Text::to_string);
     match json {
-        _ if trials.is_empty() => return Err(Failure::new(Exit::Usage, what, "`quorate notify add` sets one up")),
         true => print_json(&trials)?,
         false => print(format!("{}\n", table(["HOST", "TARGET", "RESULT"], trials.iter().map(row))).as_bytes())?,
     }
+    verdict(&trials)
+}
+
+fn verdict(trials: &[Trial]) -> Result<(), Failure> {
     match trials.iter().filter(|it| it.fault.is_some()).count() {
         0 => Ok(()),
         count => Err(Failure::new(

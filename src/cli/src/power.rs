@@ -1,4 +1,4 @@
-//! `quorate guest start`, `stop` and `reboot`. Each presses a button of the board, and waits until the guest has followed.
+//! `quorate guest start`, `stop`, `reboot` and `trim`. Each gives the guest an order, and waits until it has followed.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use machine::board::Board;
 use quorate_guest::settings::Config;
-use quorate_manage::waiting::ask_soon;
+use quorate_manage::waiting::{ask_soon, poll};
+use quorate_membership::report::{GuestTrouble, OffBy};
 use quorate_node::admin::{self, AdminError, WholeStatus};
 use quorate_protocol::log::Button;
 
@@ -18,7 +19,7 @@ use crate::values::seconds;
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 const TELL_AFTER: Duration = Duration::from_secs(3);
 
-/// Arguments of all three.
+/// Arguments of all four.
 #[derive(Debug, Args)]
 pub(super) struct PowerArgs {
     #[command(flatten)]
@@ -110,7 +111,41 @@ pub(super) fn start(arguments: &PowerArgs, config: impl FnOnce() -> Result<Confi
 pub(super) fn stop(arguments: &StopArgs, config: impl FnOnce() -> Result<Config, Failure>) -> Result<(), Failure> {
     let (power, socket) = (&arguments.power, arguments.power.button.socket.path(config)?);
     let button = if arguments.force { Button::Off } else { Button::Power };
-    power.tell("off", power.set_power(&socket, button, true)?)
+    let has_changed = power.set_power(&socket, button, true)?;
+    // A guest that has turned itself off would start again, and be an incident until then.
+    let is_unasked = || {
+        let troubles = admin::client::whole_status(&socket).ok()?.guest?.troubles;
+        Some(
+            troubles
+                .iter()
+                .any(|it| matches!(it, GuestTrouble::Off { by: OffBy::Guest, .. })),
+        )
+    };
+    if is_unasked() == Some(true) {
+        power.button.press_at(&socket, Button::Off)?;
+        poll(power.wait, || (is_unasked() == Some(false)).then_some(())).ok_or_else(|| {
+            let what = "the guest is off, but the log does not say yet that it stays off";
+            Failure::new(
+                Exit::Temporary,
+                what,
+                "see `quorate status`, and run this command again",
+            )
+        })?;
+    }
+    power.tell("off", has_changed)
+}
+
+pub(super) fn trim(arguments: &PowerArgs, config: impl FnOnce() -> Result<Config, Failure>) -> Result<(), Failure> {
+    let socket = arguments.button.socket.path(config)?;
+    let [before, after] = quorate_manage::trim::trim(&socket, &arguments.button.operator.key(), arguments.wait)?;
+    if arguments.json {
+        return print_json(&serde_json::json!({ "written_bytes_before": before, "written_bytes": after }));
+    }
+    let [before, after] = [before, after].map(|bytes| bytes.div_ceil(1 << 20));
+    print(
+        format!("the guest has trimmed its file systems; its writes take {after} MiB, and took {before} MiB\n")
+            .as_bytes(),
+    )
 }
 
 pub(super) fn reboot(arguments: &PowerArgs, config: impl Fn() -> Result<Config, Failure>) -> Result<(), Failure> {

@@ -1,6 +1,7 @@
 //! `quorate status`: how a node is and how it sees the others; or how all are, as the database says.
 
 mod database;
+mod guest;
 
 use std::fmt::Write as _;
 use std::io::{self, IsTerminal};
@@ -10,7 +11,10 @@ use clap::Args;
 use comfy_table::Table;
 use quorate_guest::explain::rfc3339;
 use quorate_guest::settings::Config;
+use quorate_guest::state::GuestView;
+use quorate_manage::install::check_restored;
 use quorate_manage::running::{show_checkpoint, show_checkpoints};
+use quorate_membership::report::Replay;
 use quorate_membership::tolerance::Tolerance;
 use quorate_node::admin::probes::PathStatus;
 use quorate_node::admin::{
@@ -20,10 +24,12 @@ use quorate_node::load::HostCondition;
 use quorate_protocol::log::AgreedTime;
 use quorate_protocol::replica::Readiness;
 use serde::Serialize;
+use serde_json::json;
 
-use super::Failure;
 use super::admin::SocketArgs;
 use super::log::StoreArgs;
+use super::machines::{self, Machine};
+use super::{Exit, Failure};
 use crate::output::{print, print_json};
 
 /// Arguments of `status`.
@@ -36,12 +42,16 @@ pub(super) struct StatusArgs {
     from_database: bool,
     #[command(flatten)]
     store: StoreArgs,
-    /// Print one JSON object
+    /// Print one JSON object; an array of them for several machines
     #[arg(long)]
     pub(super) json: bool,
 }
 
 impl StatusArgs {
+    pub(super) fn asks_database(&self) -> bool {
+        self.from_database
+    }
+
     /// Whether they name neither a socket nor a database.
     pub(super) fn is_of_this_host(&self) -> bool {
         !self.socket.is_named() && !self.store.is_named()
@@ -52,27 +62,16 @@ pub(super) fn status(arguments: &StatusArgs, config: impl FnOnce() -> Result<Con
     if arguments.from_database || arguments.store.is_named() {
         return database::from_database(arguments, config);
     }
-    let whole = arguments.socket.connect(config)?.whole_status()?;
-    let (survey, mut status) = (whole.survey(), whole);
+    let mut status = arguments.socket.connect(config)?.whole_status()?;
+    if arguments.json {
+        return print_json(&Judged::of(status));
+    }
+    let survey = status.survey();
     let (paths, hosts, health) = (
         take(&mut status.paths),
         take(&mut status.hosts),
         take(&mut status.health),
     );
-    if arguments.json {
-        // The first release's name of this counter. Metrics have only one name, so that their sum is right.
-        let dropped = &mut status.edge.dropped;
-        if let Some(&count) = dropped.get("not_ip") {
-            dropped.insert("not_ipv4".to_owned(), count);
-        }
-        return print_json(&Judged {
-            status: status.into(),
-            tolerance: survey.map(|survey| survey.tolerance),
-            paths,
-            hosts,
-            health: crate::health::keys(&health),
-        });
-    }
     // A node of release 0.3.0 has no verdict, and a host whose datagrams do not arrive is in none.
     let is_judged = |name: &String| health.iter().any(|it| it.host == *name && it.vitals.is_some());
     let others = Vec::from_iter(hosts.into_iter().filter(|it| !is_judged(&it.node)));
@@ -85,7 +84,8 @@ pub(super) fn status(arguments: &StatusArgs, config: impl FnOnce() -> Result<Con
     let members = survey.as_ref().map(super::member::show).unwrap_or_default();
     print(
         format!(
-            "{}\n{}{}{}{health}{members}",
+            "{}{}\n{}{}{}{health}{members}",
+            guest::headlines(&status),
             show(&status),
             show_nodes(&status.nodes),
             show_paths(&paths),
@@ -108,6 +108,55 @@ struct Judged {
     hosts: Vec<HostCondition>,
     #[serde(flatten)]
     health: crate::health::Keys,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    addresses: Vec<std::net::IpAddr>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    guest: Option<GuestView>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    replay: Option<Replay>,
+}
+
+impl Judged {
+    fn of(mut status: WholeStatus) -> Judged {
+        // The first release's name of this counter. Metrics have only one name, so that their sum is right.
+        let dropped = &mut status.edge.dropped;
+        if let Some(&count) = dropped.get("not_ip") {
+            dropped.insert("not_ipv4".to_owned(), count);
+        }
+        Judged {
+            tolerance: status.survey().map(|survey| survey.tolerance),
+            paths: take(&mut status.paths),
+            hosts: take(&mut status.hosts),
+            health: crate::health::keys(&status.health),
+            addresses: take(&mut status.addresses),
+            guest: status.guest.take(),
+            replay: status.replay,
+            status: status.into(),
+        }
+    }
+}
+
+/// Of this host's part in each of the `machines`.
+pub(super) fn of_all(arguments: &StatusArgs, machines: &[Machine]) -> Result<(), Failure> {
+    let config = |machine: &Machine| {
+        let config = Config::in_force(&machine.file)?;
+        check_restored(&machine.file, &config, Exit::Temporary).map(|()| config)
+    };
+    if arguments.json {
+        return machines::each_as_json(machines, |machine, all| {
+            all.push(match machine.has_node() {
+                true => json!(Judged::of(
+                    arguments.socket.connect(|| config(machine))?.whole_status()?
+                )),
+                false => super::member::as_json(&machine.site()?)?,
+            });
+            Ok(())
+        });
+    }
+    machines::each_headed(machines, |machine| match machine.has_node() {
+        true => status(arguments, || config(machine)),
+        false => super::member::report(&machine.site()?, false),
+    })
 }
 
 fn show_slow(hosts: &[HostCondition]) -> String {
@@ -184,7 +233,7 @@ fn show(status: &WholeStatus) -> String {
             rfc3339(AgreedTime(status.agreed_time_ns))
         ),
     );
-    show_clock(status, &mut row);
+    guest::rows(status, &mut row);
     if let Some(cpus) = status.cpus {
         row("vCPUs", processors(cpus));
     }
@@ -219,13 +268,6 @@ fn show_losses(status: &WholeStatus, row: &mut impl FnMut(&str, String)) {
     }
     if let Some(why) = &status.copy_fault {
         row("copy", format!("incomplete: {why}"));
-    }
-}
-
-fn show_clock(status: &WholeStatus, row: &mut impl FnMut(&str, String)) {
-    if let Some(ms) = status.clock_offset_ms.filter(|ms| ms.unsigned_abs() >= 2000) {
-        let (seconds, side) = (ms.unsigned_abs() / 1000, if ms < 0 { "behind" } else { "ahead of" });
-        row("clock", format!("the board's clock is {seconds} s {side} this host's"));
     }
 }
 

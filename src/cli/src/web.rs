@@ -14,6 +14,7 @@ use quorate_guest::settings::Config;
 use quorate_guest::settings::web::origin;
 use quorate_host::clock;
 use quorate_manage::change::{Change, ChangeOptions};
+use quorate_manage::neighbours::free_web_port;
 use quorate_node::admin::{Authority, Client, WebSite, WholeStatus};
 use quorate_node::node::{free_bytes, log_id};
 use quorate_node::screen::png;
@@ -58,7 +59,7 @@ pub(super) enum WebCommand {
 /// Arguments of `web enable`.
 #[derive(Debug, Args)]
 pub(super) struct EnableArgs {
-    /// The port on each node's address [default: 8443]
+    /// The port on each node's address [default: the first free one from 8443 on]
     #[arg(long, value_parser = clap::value_parser!(u16).range(1024..))]
     port: Option<u16>,
     #[command(flatten)]
@@ -148,6 +149,7 @@ fn enable(
     };
     let mut change = Change::begin(&quiet, file)?;
     let mut wanted = change.present.clone();
+    let port = port.or_else(|| free_web_port(&change.host.as_ref()?.config.cluster.machine, &wanted));
     if let Value::Table(web) = wanted.0.entry("web").or_insert(Table::new().into()) {
         web.extend(port.map(|port| ("port".to_owned(), i64::from(port).into())));
     }

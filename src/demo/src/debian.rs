@@ -321,6 +321,7 @@ impl Debian {
             (cluster.guest.cpus, cluster.guest.cpus_max) = (Some(cpus), Some(cpus));
         }
         cluster.guest.hardware = cluster.guest.hardware.and(Some(hardware));
+        cluster.guest.choices.is_version_4 &= hardware == 4;
         self.boot(&cluster, &GuestFiles::open(&cluster)?, &mut |_, _| {})
     }
 

@@ -26,7 +26,7 @@ impl fmt::Display for Text {
     }
 }
 
-/// Those up to `BackupOverdue` are **conditions**, which last. Of events at one time, causes come first.
+/// Those that [have an end](Event::kinds) are **conditions**, which last. Of events at one time, causes come first.
 /// Hosts compare days in this order, so it must not change.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "kebab-case")]
@@ -109,6 +109,18 @@ pub enum Event {
         operator: Text,
         action: Text,
     },
+    /// It is off against the wish of its settings.
+    GuestDown,
+    ServiceDown {
+        why: Text,
+    },
+    GuestClock {
+        why: Text,
+    },
+    /// Nobody has ordered it.
+    GuestRestart {
+        why: Text,
+    },
     /// One of a later version. It is not kept.
     #[serde(other)]
     Unknown,
@@ -161,6 +173,7 @@ pub(crate) enum Concern {
     Damage,
     Guest,
     Backups,
+    Clock,
 }
 
 impl Event {
@@ -195,6 +208,10 @@ impl Event {
             Event::Command { .. } => ("command", None),
             Event::CommandFailed { .. } => ("command-failed", None),
             Event::SignedCommand { .. } => ("signed-command", None),
+            Event::GuestDown => ("guest-down", Some("guest-up")),
+            Event::ServiceDown { .. } => ("service-down", Some("service-up")),
+            Event::GuestClock { .. } => ("guest-clock", Some("guest-clock-right")),
+            Event::GuestRestart { .. } => ("guest-restart", None),
             Event::Unknown => ("unknown", None),
         }
     }
@@ -223,7 +240,11 @@ impl Event {
             Event::DiskFull { .. } => (Concern::Space, Severity::Warning),
             Event::Repair { .. } => (Concern::Damage, Severity::Notice),
             Event::Damage { .. } => (Concern::Damage, Severity::Warning),
-            Event::GuestPanic { .. } => (Concern::Guest, Severity::Critical),
+            Event::GuestPanic { .. } | Event::GuestDown | Event::ServiceDown { .. } => {
+                (Concern::Guest, Severity::Critical)
+            }
+            Event::GuestRestart { .. } => (Concern::Guest, Severity::Warning),
+            Event::GuestClock { .. } => (Concern::Clock, Severity::Warning),
             Event::BackupFailed { .. } | Event::BackupOverdue { .. } => (Concern::Backups, Severity::Warning),
             _ => return None,
         })
@@ -242,7 +263,16 @@ impl Event {
                 | Event::GuestBoot
                 | Event::GuestOff
                 | Event::GuestReverted
+                | Event::GuestRestart { .. }
                 | Event::SignedCommand { .. }
+        )
+    }
+
+    /// Whether only a node that follows the log can see this condition.
+    pub fn is_inside_guest(&self) -> bool {
+        matches!(
+            self,
+            Event::GuestDown | Event::ServiceDown { .. } | Event::GuestClock { .. }
         )
     }
 

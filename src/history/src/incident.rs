@@ -16,6 +16,8 @@ const PASSES: u64 = 15 * SECOND;
 const SICKNESS_PASSES: u64 = 30 * SECOND;
 /// A host that shuts down may end its recorder long before its node.
 const RECORDER_PASSES: u64 = 2 * MINUTE;
+/// An NTP client that steps the clock may ask only every 32 s.
+const CLOCK_PASSES: u64 = MINUTE;
 /// Or if it comes so often in this time.
 const RECURS: (usize, u64) = (5, 10 * MINUTE);
 /// An incident is over after so long without an event.
@@ -95,6 +97,7 @@ impl<'a> Alarms<'a> {
         let least = match event {
             Event::HostSick { .. } => SICKNESS_PASSES,
             Event::RecorderDown => RECORDER_PASSES,
+            Event::GuestClock { .. } => CLOCK_PASSES,
             _ if event.can_pass() => PASSES,
             _ => 0,
         };

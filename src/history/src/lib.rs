@@ -28,6 +28,6 @@ pub use event::{Cause, Data, Event, Service, Severity, Text};
 pub use history::{DAY_RECORDS_MAX, History, Key, Line, Record};
 pub use message::{Message, Occasion};
 pub use observer::{Sight, View};
-pub use recorder::{Gossip, Now, Recorder};
+pub use recorder::{Failed, Gossip, Now, Recorder};
 pub use settings::{Change, ChangeError, Format, Settings, Target};
 pub use units::{DAY, HOUR, MINUTE, SECOND, span};

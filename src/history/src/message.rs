@@ -8,7 +8,7 @@ use serde::Serialize;
 use crate::event::{Concern, Event, Severity};
 use crate::history::{Line, Record, Told};
 
-/// Chat services take some 4,000 characters.
+/// Nobody reads more.
 const LINES_MAX: usize = 20;
 
 /// The most urgent comes first.
@@ -130,8 +130,19 @@ impl Message {
         lines
     }
 
-    /// `time` writes a time for people.
-    pub fn body(&self, machine: &str, time: impl Fn(u64) -> String) -> String {
+    /// `time` writes a time for people. To fit into `bytes_max`, it first loses events, and then its end.
+    pub fn body(&self, machine: &str, time: impl Fn(u64) -> String, bytes_max: usize) -> String {
+        let mut bodies = (1..=LINES_MAX).rev().map(|lines| self.body_with(machine, &time, lines));
+        bodies.find(|it| it.len() <= bytes_max).unwrap_or_else(|| {
+            let shortest = self.body_with(machine, &time, 1);
+            format!(
+                "{}\n",
+                &shortest[..shortest.floor_char_boundary(bytes_max.saturating_sub(1))]
+            )
+        })
+    }
+
+    fn body_with(&self, machine: &str, time: &dyn Fn(u64) -> String, lines_max: usize) -> String {
         if self.occasion == Occasion::Test {
             return format!(
                 "Somebody has run `quorate notify test`. Messages about {machine} will arrive like this one.\n"
@@ -147,7 +158,7 @@ impl Message {
         };
         lines.sort_by_key(|it| !lasts(&it.0));
         let lasting = lines.partition_point(|it| lasts(&it.0));
-        for (at, (line, count, first)) in lines.iter().take(LINES_MAX).enumerate() {
+        for (at, (line, count, first)) in lines.iter().take(lines_max).enumerate() {
             text.extend((at == lasting && at > 0).then_some("\nWhat is past:\n"));
             let sum = if *count > 1 {
                 format!(" ({count} times since {})", time(*first))
@@ -156,7 +167,7 @@ impl Message {
             };
             text += &format!("  {}  {}{sum}\n", time(line.at_ms), line.text());
         }
-        text.extend((lines.len() > LINES_MAX).then_some("  `quorate events` has the rest.\n"));
+        text.extend((lines.len() > lines_max).then_some("  `quorate events` has the rest.\n"));
         let is_current = |it: &&Record| {
             it.end().is_none()
                 || !it.key.event.is_condition() && it.key.event.severity() > Severity::Notice

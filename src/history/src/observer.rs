@@ -37,6 +37,8 @@ pub struct View {
     /// All that the machine has.
     pub hosts: Vec<Text>,
     pub sight: Sight,
+    /// A node that follows the log has reported on the guest.
+    pub knows_guest: bool,
     /// Each with its host.
     pub conditions: Vec<(Option<Text>, Event)>,
 }

@@ -10,7 +10,7 @@ use crate::incident::Alarms;
 use crate::message::{Message, Occasion};
 use crate::observer::{Observer, Sight, View, overdue_backup};
 use crate::settings::{Settings, Target};
-use crate::units::{DAY, SECOND};
+use crate::units::{DAY, HOUR, SECOND};
 
 /// A host's sight counts for so long.
 const HEARD_FOR: u64 = 15 * SECOND;
@@ -19,6 +19,8 @@ const LISTENS_FOR: u64 = 7 * SECOND;
 /// A message that is still due after so long goes out through the next host, too.
 const TURN: u64 = 10 * SECOND;
 const RETRY: u64 = 20 * SECOND;
+/// After each refusal, a host waits twice as long, up to this. No target holds messages back for longer either.
+const RETRY_MAX: u64 = HOUR;
 const DAYS_AT_ONCE: usize = 20;
 /// A service that keeps failing, or a scrub, makes one record in this time.
 const REPEATS_AFTER: u64 = 20 * SECOND;
@@ -39,6 +41,20 @@ pub struct Gossip {
     /// With the digests of the days.
     index: Option<(Settings, BTreeMap<u64, u64>)>,
     records: Vec<Record>,
+    /// For how long each target, by its id, wants no message.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    holds: BTreeMap<u64, u64>,
+}
+
+/// Why a target has not taken a message.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Failed {
+    /// It may work at any moment.
+    ForNow,
+    /// It would refuse the same request again.
+    Refused,
+    /// It wants no message for so long, from any host.
+    Busy(u64),
 }
 
 /// Only `history` and `settings` outlast a loss of power.
@@ -55,6 +71,10 @@ pub struct Recorder {
     turns: BTreeMap<u64, u64>,
     /// When it has last reminded each. Hosts whose clocks are days apart would do that in turn, without an end.
     reminded: BTreeMap<u64, u64>,
+    /// Until when each wants no message.
+    holds: BTreeMap<u64, u64>,
+    /// How often in a row each has refused one.
+    refusals: BTreeMap<u64, u32>,
 }
 
 impl Recorder {
@@ -69,6 +89,8 @@ impl Recorder {
             listens_until: u64::MAX,
             turns: BTreeMap::new(),
             reminded: BTreeMap::new(),
+            holds: BTreeMap::new(),
+            refusals: BTreeMap::new(),
         }
     }
 
@@ -111,6 +133,12 @@ impl Recorder {
         }
         let mut seen = view.conditions.clone();
         seen.extend(overdue_backup(&self.history, &self.settings, now.real).map(|it| (None, it)));
+        // What is wrong inside the guest outlasts a pause.
+        let inside = self
+            .history
+            .open()
+            .filter(|it| it.key.event.is_inside_guest() && !view.knows_guest);
+        seen.extend(inside.map(|it| (None, it.key.event.clone())));
         // A recorder is reached through its host's member or node.
         let is_sound = |host: &Text| view.conditions.iter().all(|it| it.0.as_ref() != Some(host));
         let mute = view
@@ -186,6 +214,11 @@ impl Recorder {
             digest: self.digest(),
             index: None,
             records: Vec::new(),
+            holds: BTreeMap::from_iter(
+                self.holds
+                    .iter()
+                    .filter_map(|(id, at)| Some((*id, at.checked_sub(now.mono)?))),
+            ),
         }
     }
 
@@ -198,6 +231,11 @@ impl Recorder {
                 self.sights.insert(host, (sight, at));
             }
         }
+        // Without the subtraction, two hosts would lengthen a hold by their delays.
+        heard
+            .holds
+            .into_iter()
+            .for_each(|(id, left)| self.hold(id, left.saturating_sub(SECOND / 2), now));
         self.history.merge(heard.records);
         let mut records = Vec::new();
         if let Some((settings, theirs)) = heard.index {
@@ -220,6 +258,13 @@ impl Recorder {
         Gossip { index, records, ..own }
     }
 
+    fn hold(&mut self, id: u64, length: u64, now: Now) {
+        if self.settings.targets().any(|it| it.1 == id) {
+            let until = self.holds.entry(id).or_default();
+            *until = (*until).max(now.mono + length.min(RETRY_MAX));
+        }
+    }
+
     /// The records of the last week that are worth a message, and those that last.
     pub fn alarms(&self, now: Now) -> Vec<&Record> {
         Alarms::of(&self.history, self.settings.grace_ms(), now.real)
@@ -231,6 +276,9 @@ impl Recorder {
     pub fn outgoing(&mut self, now: Now) -> Vec<(Text, u64, Target, Message)> {
         let rank = self.order().iter().position(|it| it.1 == self.me).unwrap_or(0) as u64;
         self.reminded.retain(|_, at| now.mono < *at + DAY / 4);
+        self.holds.retain(|_, until| now.mono < *until);
+        self.refusals
+            .retain(|id, _| self.settings.targets().any(|it| it.1 == *id));
         let alarms = Alarms::of(&self.history, self.settings.grace_ms(), now.real);
         let (before, mut outgoing) = (std::mem::take(&mut self.turns), Vec::new());
         for (name, id, target) in self.settings.targets() {
@@ -242,7 +290,7 @@ impl Recorder {
             };
             match alarms
                 .message(id, &self.me)
-                .filter(|it| now.mono >= self.listens_until && !is_soon(it))
+                .filter(|it| now.mono >= self.listens_until && !is_soon(it) && !self.holds.contains_key(&id))
             {
                 None => turn = turn.filter(|turn| *turn == u64::MAX),
                 Some(message) if now.mono >= *turn.get_or_insert(now.mono + rank * TURN) => {
@@ -256,18 +304,26 @@ impl Recorder {
         outgoing
     }
 
-    /// The target with this `id` has taken the `message`; `None`: it has not.
-    pub fn sent(&mut self, id: u64, message: Option<Message>, now: Now) {
+    /// The target with this `id` has taken the message, or has failed.
+    pub fn sent(&mut self, id: u64, taken: Result<Message, Failed>, now: Now) {
         self.turns.remove(&id);
-        self.reminded.extend(
-            message
-                .iter()
-                .filter(|it| it.occasion == Occasion::Reminder)
-                .map(|_| (id, now.mono)),
-        );
-        match message {
-            Some(message) => self.history.merge(message.delivered(id, now.real)),
-            None => self.turns.extend([(id, now.mono + RETRY)]),
-        }
+        let refusals = self.refusals.remove(&id).unwrap_or(0);
+        let wait = match taken {
+            Ok(message) => {
+                self.reminded
+                    .extend((message.occasion == Occasion::Reminder).then_some((id, now.mono)));
+                return self.history.merge(message.delivered(id, now.real));
+            }
+            Err(Failed::ForNow) => RETRY,
+            Err(Failed::Refused) => {
+                self.refusals.insert(id, refusals.saturating_add(1));
+                RETRY_MAX.min(RETRY << refusals.min(8))
+            }
+            Err(Failed::Busy(length)) => {
+                self.hold(id, length, now);
+                RETRY
+            }
+        };
+        self.turns.insert(id, now.mono + wait);
     }
 }

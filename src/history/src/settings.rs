@@ -37,6 +37,10 @@ pub enum Format {
     Json,
     Ntfy,
     Slack,
+    Gotify,
+    Discord,
+    Teams,
+    Telegram,
 }
 
 /// A value, after when it was set. The later one wins.
@@ -74,6 +78,17 @@ impl Settings {
         self.targets
             .iter()
             .flat_map(|(name, it)| it.1.as_ref().map(|(id, target)| (name, *id, target)))
+    }
+
+    /// The same without the targets that release 0.4.0 cannot read.
+    #[must_use]
+    pub fn in_first_format(&self) -> Settings {
+        let is_later = |target: &Target| matches!(target, Target::Webhook { format, .. } if *format > Format::Slack);
+        let mut first = self.clone();
+        first
+            .targets
+            .retain(|_, (_, it)| !it.as_ref().is_some_and(|it| is_later(&it.1)));
+        first
     }
 
     /// For how long planned work is no incident.

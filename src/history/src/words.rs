@@ -50,6 +50,10 @@ impl Event {
                 format!("`quorate {command}` on {host} has failed with exit code {exit_code}")
             }
             Event::SignedCommand { operator, action } => format!("{operator} {action}"),
+            Event::GuestDown => "the guest has turned itself off, and stays off".into(),
+            Event::ServiceDown { .. } => "the guest's service is down".into(),
+            Event::GuestClock { .. } => "the guest's clock is wrong".into(),
+            Event::GuestRestart { .. } => "the guest is started anew".into(),
             Event::Unknown => "a later version has recorded something".into(),
         }
     }
@@ -63,6 +67,9 @@ impl Event {
             | Event::ProtectionLost { why }
             | Event::Paused { why }
             | Event::GuestPanic { why }
+            | Event::ServiceDown { why }
+            | Event::GuestClock { why }
+            | Event::GuestRestart { why }
             | Event::BackupFailed { why } => why.to_string(),
             Event::DiskFull { free_bytes } => format!("{} MiB are free", free_bytes >> 20),
             Event::QuorumLost { misses } if !misses.is_empty() => {
@@ -97,7 +104,10 @@ impl Event {
             Event::Damage { .. } => format!("the damage on {host} is gone"),
             Event::ProtectionLost { .. } => "the machine is now protected".into(),
             Event::QuorumLost { .. } => format!("host {host} no longer reports a lost quorum"),
-            Event::Paused { .. } => "the guest goes on".into(),
+            Event::Paused { .. } => "the pause is over".into(),
+            Event::GuestDown => "the guest runs again, or an operator has stopped it".into(),
+            Event::ServiceDown { .. } => "the guest's service is no longer down".into(),
+            Event::GuestClock { .. } => "the guest's clock is no longer wrong".into(),
             Event::GuestPanic { .. } => "the guest's crash is over".into(),
             Event::BackupFailed { .. } => "backups work again".into(),
             Event::BackupOverdue { .. } => "no backup is overdue".into(),
@@ -152,6 +162,7 @@ impl Event {
                 "The guest has failed on all hosts alike, so no failover helps.".into(),
                 "Look at `quorate console --watch`, and run `quorate reset`.".into(),
             ),
+            _ if let Some((meaning, remedy)) = self.advice_on_guest() => (meaning.into(), remedy.into()),
             Event::BackupFailed { .. } => (
                 "A restore would lose all since the last sound backup.".into(),
                 format!("Correct the cause, and run `quorate backup` on {host} again."),
@@ -167,6 +178,28 @@ impl Event {
             ),
             _ => (format!("Host {host} may be failing."), check()),
         }
+    }
+}
+
+impl Event {
+    fn advice_on_guest(&self) -> Option<(&'static str, &'static str)> {
+        Some(match self {
+            Event::GuestDown => (
+                "Clients get no answer.",
+                "Run `quorate guest start`; or `quorate guest stop` if the guest shall stay off.",
+            ),
+            Event::ServiceDown { .. } => (
+                "The service fails on all hosts alike, so no failover helps.",
+                "Look at the guest with `quorate console`; `quorate guest reboot` restarts it.",
+            ),
+            Event::GuestRestart { .. } => ("Its clients have lost their connections.", "Read the guest's own logs."),
+            Event::GuestClock { .. } => (
+                "Kerberos, certificates and one-time passwords may fail.",
+                "In the guest, run `chronyc makestep`, `systemctl restart systemd-timesyncd` or `w32tm /resync`. With \
+                 qemu-guest-agent, quorate sets the clock itself; see /usr/share/doc/quorate/how-to/outages.md.",
+            ),
+            _ => return None,
+        })
     }
 }
 

@@ -21,6 +21,9 @@ struct Hosts {
     full: Option<usize>,
     cuts: Vec<[usize; 2]>,
     reaches_target: [bool; 3],
+    /// What the target answers to a host that it does not serve, and how many requests it has had.
+    failure: Failed,
+    requests: usize,
     ahead: [u64; 3],
     time: u64,
     inbox: Vec<Message>,
@@ -36,6 +39,8 @@ impl Hosts {
             full: None,
             cuts: Vec::new(),
             reaches_target: [true; 3],
+            failure: Failed::ForNow,
+            requests: 0,
             ahead: [0; 3],
             time: MINUTE,
             inbox: Vec::new(),
@@ -79,6 +84,7 @@ impl Hosts {
             hosts: NAMES.map(Text::from).into(),
             sight,
             conditions,
+            knows_guest: sight == Sight::Node,
         }
     }
 
@@ -108,7 +114,8 @@ impl Hosts {
         for (_, id, _, message) in self.recorders[at].outgoing(now) {
             let taken = self.reaches_target[at].then_some(message);
             self.inbox.extend(taken.clone());
-            self.recorders[at].sent(id, taken, now);
+            self.requests += 1;
+            self.recorders[at].sent(id, taken.ok_or(self.failure), now);
         }
     }
 
@@ -134,7 +141,7 @@ impl Hosts {
         format!(
             "{}\n{}",
             message.subject("door"),
-            message.body("door", |_| "then".into())
+            message.body("door", |_| "then".into(), usize::MAX)
         )
     }
 
@@ -177,6 +184,42 @@ fn an_incident_gives_one_message_a_reminder_each_day_and_one_at_its_end() {
             ["host-lost", "protection-lost", "host-back", "protection-restored"]
         );
     }
+}
+
+#[test]
+fn a_target_that_is_busy_or_refuses_is_spared_and_still_gets_the_message() {
+    for (failure, requests_max) in [(Failed::Busy(10 * MINUTE), 1), (Failed::Refused, 15)] {
+        let mut hosts = Hosts::new();
+        (hosts.reaches_target, hosts.failure) = ([false; 3], failure);
+        hosts.note(2, Event::BackupFailed { why: "no share".into() });
+        hosts.run(590);
+        assert!(
+            (1..=requests_max).contains(&hosts.requests),
+            "{failure:?}: {}",
+            hosts.requests
+        );
+        hosts.reaches_target = [true; 3];
+        assert_eq!(hosts.run(90), [Begun], "{failure:?}");
+    }
+}
+
+#[test]
+fn a_large_incident_fits_any_limit_and_keeps_its_advice() {
+    let mut hosts = Hosts::new();
+    hosts.reaches_target = [false; 3];
+    for at in 0..9 {
+        let why = Text::from("ü".repeat(200));
+        let event = [Event::GuestRestart { why: why.clone() }, Event::BackupFailed { why }][at % 2].clone();
+        hosts.recorders[0].note(Record::new(EPOCH + hosts.time, Some(format!("host{at}").into()), event));
+    }
+    hosts.run(5);
+    hosts.reaches_target = [true; 3];
+    hosts.run(60);
+    let body = |bytes_max| hosts.inbox[0].body("door", |_| "then".into(), bytes_max);
+    assert!(body(usize::MAX).len() > 2000 && body(1500).contains("Read the guest's own logs"));
+    (1..3000)
+        .step_by(37)
+        .for_each(|limit| assert!(body(limit).len() <= limit));
 }
 
 #[test]

@@ -32,7 +32,7 @@ use quorate_protocol::log::{Entry, Index, LogError};
 use quorate_protocol::replica::Readiness;
 use quorate_recorder::site::Site;
 use quorate_recorder::survey::Seen;
-use quorate_store::etcd::findings::of_survey;
+use quorate_store::etcd::findings::{REPLAY, of_survey};
 use quorate_store::{self as store, Finding, Missing, Verdict};
 
 use super::{Exit, Failure};
@@ -129,6 +129,9 @@ fn node(config: &Config, status: Result<&WholeStatus, &admin::AdminError>) -> Fi
             let found = admin::NodeState::DatabaseBehind.to_string();
             Finding::new("node", found, Verdict::Wrong, &recovery::advice(config))
         }
+        Ok(WholeStatus {
+            replay: Some(replay), ..
+        }) => Finding::new("node", replay.to_string(), Verdict::Look, REPLAY),
         Ok(status) => {
             let state = admin::NodeState::from(status.readiness);
             let verdict = if state == admin::NodeState::Ready {

@@ -1,19 +1,24 @@
 //! This host's addresses, and the addresses and ports of its other machines. These count also while those machines are stopped.
 
 use std::io::ErrorKind;
-use std::net::{IpAddr, SocketAddr, TcpListener};
+use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
+use std::time::Duration;
 
 use ipnetwork::IpNetwork;
 use netbridge::probe::NO_ADDRESS;
 use nix::ifaddrs::getifaddrs;
 use nix::sys::socket::SockaddrStorage;
 use quorate_guest::settings::spelling::PEER_PORT;
+use quorate_guest::settings::web::PORT as WEB_PORT;
 use quorate_guest::settings::{Cluster, SharedSettings, all_external, routed_prefix};
 use quorate_recorder::site::Site;
 use quorate_store::etcd::url::{Member, PORT_STEP};
 
 use crate::{Exit, Failure};
+
+/// A host of the machine refuses a connection, or accepts it, within this time.
+const ANSWERS_WITHIN: Duration = Duration::from_millis(500);
 
 /// Whether every host has `address`.
 pub(crate) fn is_everywhere(address: IpAddr) -> bool {
@@ -185,6 +190,29 @@ pub(crate) fn free_port(machine: &str, hosts: &[IpAddr]) -> u16 {
     let is_free = is_free(machine);
     let fits = |port: &u16| hosts.iter().all(|ip| is_free(&Claims::of_host((*ip, *port).into())));
     (PEER_PORT..PEER_PORT + PORT_STEP).find(fits).unwrap_or(PEER_PORT)
+}
+
+/// The port for a console that is off, if the usual one is in use: by another machine, or by a program on any of the hosts.
+pub fn free_web_port(machine: &str, settings: &SharedSettings) -> Option<u16> {
+    let (cluster, is_free) = (settings.cluster().ok()?, is_free(machine));
+    let fits = |port: &u16| {
+        let ports = Vec::from_iter(
+            cluster
+                .current_nodes()
+                .map(|(_, node)| SocketAddr::new(node.peer.ip(), *port)),
+        );
+        let answers = |it: &SocketAddr| TcpStream::connect_timeout(it, ANSWERS_WITHIN).is_ok();
+        !ports.iter().any(answers)
+            && is_free(&Claims {
+                guest: Vec::new(),
+                ports,
+            })
+    };
+    let found = cluster
+        .web
+        .is_none()
+        .then(|| (WEB_PORT..WEB_PORT + PORT_STEP).find(fits))?;
+    found.filter(|port| *port != WEB_PORT)
 }
 
 #[cfg(test)]

@@ -13,6 +13,8 @@ use crate::{Exit, Failure, survey};
 
 const STORE_TIMEOUT: Duration = Duration::from_secs(10);
 const LOOK_EVERY: Duration = Duration::from_millis(500);
+/// The progress of a replay changes all the time.
+const SAY_EVERY: Duration = Duration::from_secs(3);
 /// The members have tried their paths again by then.
 const STEADY: Duration = Duration::from_secs(4);
 /// When the invited hosts work, the verdict on the others settles within this time.
@@ -82,7 +84,7 @@ fn until_clear(
     fix: &str,
     mut obstacles: impl FnMut() -> Result<String, Failure>,
 ) -> Result<(), Failure> {
-    let (begun, mut since, mut said) = (Instant::now(), None, String::new());
+    let (begun, mut since, mut said) = (Instant::now(), None, None::<(String, Instant)>);
     loop {
         let obstacles = obstacles()?;
         since = obstacles.is_empty().then(|| since.unwrap_or_else(Instant::now));
@@ -95,10 +97,15 @@ fn until_clear(
                     fix,
                 ));
             }
-            None if said != obstacles => note(format!("waiting for {obstacles}")),
+            None if said
+                .as_ref()
+                .is_none_or(|(what, at)| *what != obstacles && at.elapsed() >= SAY_EVERY) =>
+            {
+                note(format!("waiting for {obstacles}"));
+                said = Some((obstacles, Instant::now()));
+            }
             _ => {}
         }
-        said = obstacles;
         std::thread::sleep(LOOK_EVERY);
     }
 }

@@ -37,6 +37,8 @@ pub struct Standing {
     pub tries_no_paths: bool,
     /// Nothing is heard from it, so it may be off, or go on without the others.
     pub is_silent: bool,
+    /// Its node will serve when it has replayed the log.
+    pub replays: bool,
 }
 
 /// The answer.

@@ -76,19 +76,42 @@ function headline([words, tone], reason, count) {
   Object.assign(byId("health"), { textContent: count, className: `pill ${tone}` });
 }
 
+/** What matters more than the protection: words, their tone, and the reason. */
+function urgent(status) {
+  const trouble = (kind) => status.troubles?.find((it) => it.trouble.kind === kind);
+  const [off, down] = [trouble("off"), trouble("service-down")];
+  if (status.has_crashed) return ["The guest has crashed", "bad"];
+  if (status.replay && !(status.tolerance?.spare_hosts >= 0)) return ["Replaying the log", "bad"];
+  if (status.activity === "stopped") return ["The guest is off", "bad", off?.text];
+  return down && ["The service is down", "bad"];
+}
+
+/** What the guest's agent has said, and what is wrong inside. It is all shown as text. */
+function inside({ agent, troubles = [], addresses = [] }) {
+  const facts = troubles.filter((it) => it.trouble.kind !== "off").map((it) => ["Warning", it.text, "bad"]);
+  if (agent?.host_name) facts.push(["Name", agent.host_name]);
+  const own = agent?.addresses.filter((it) => !addresses.includes(it)) ?? [];
+  if (own.length) facts.push(["Own addresses", own.join(", ")]);
+  for (const { mount_point, used_bytes, total_bytes } of agent?.file_systems ?? []) {
+    facts.push(["File system", `${mount_point}: ${number(Math.round(used_bytes / 2 ** 20))} of ${number(Math.round(total_bytes / 2 ** 20))} MiB used`]);
+  }
+  return facts;
+}
+
 export function drawCluster({ all, chosen }, rights) {
   for (const id of ["nodes", "facts", "internals"]) byId(id).style.opacity = chosen?.worth ? 1 : 0.4;
   if (!chosen?.worth) return headline(["Unknown", "bad"], "this page reaches no node", "no node answers");
   const { status } = chosen.report;
   const { nodes, checkpoint, tolerance } = status;
   const ready = nodes.filter((node) => node.state === "ready").length;
-  const judged = status.has_crashed ? ["The guest has crashed", "bad"] : verdict(tolerance?.spare_hosts);
-  headline(judged, tolerance?.summary ?? "the store has not answered yet", `${ready} of ${nodes.length} nodes ready`);
+  const judged = urgent(status) ?? verdict(tolerance?.spare_hosts);
+  const reason = [judged[2], tolerance?.summary ?? "the store has not answered yet"].filter(Boolean).join("; ");
+  headline(judged, reason, `${ready} of ${nodes.length} nodes ready`);
   const linkTo = (name) => all.find((link) => link.name === name);
   const names = new Set([...nodes.map((it) => it.node), ...(status.store_members ?? []).map((it) => it.member)]);
   update(byId("nodes"), [...names].map((name) => card(name, nodes.find((it) => it.node === name), linkTo(name), name === chosen.name, status)));
   const facts = [status.has_crashed ? ["Guest", "crashed", "bad"] : ["Guest", /busy|idle/.test(status.activity) ? "running" : "off"]];
-  facts.push(["Addresses", status.addresses?.join(", ") || "none seen yet"]);
+  facts.push(["Addresses", status.addresses?.join(", ") || "none seen yet"], ...inside(status));
   if (Number.isFinite(checkpoint?.age_ms)) facts.push(["Checkpoint", ago(checkpoint.age_ms)]);
   if (rights.ages) facts.push(newestBackup(all));
   update(byId("facts"), rows(facts));

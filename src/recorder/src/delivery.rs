@@ -7,18 +7,18 @@ use std::path::Path;
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
-use http::{HeaderName, HeaderValue, StatusCode, Uri};
+use http::StatusCode;
 use nix::sys::memfd::{MFdFlags, memfd_create};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
-use quorate_history::{Format, Message, Severity, Target, Text};
-use quorate_host::tls::provider;
+use quorate_history::{Failed, Message, Severity, Target, Text};
 use serde_json::{Value, json};
 use tokio::io::AsyncReadExt;
 use tokio::process::Command;
-use ureq::tls::{Certificate, TlsConfig};
 
 use crate::time;
+
+mod webhook;
 
 pub const TIMEOUT: Duration = Duration::from_secs(15);
 const SENDMAIL: &str = "/usr/sbin/sendmail";
@@ -46,23 +46,32 @@ pub enum DeliveryError {
     Ended(String, ExitStatus, Text),
     #[error("it has not answered in {} s", TIMEOUT.as_secs())]
     Timeout,
-    #[error("the server has answered {0}")]
-    Status(StatusCode),
+    #[error("the server has answered {status}{}{reason}", if *reason == Text::default() { "" } else { ": " })]
+    Status {
+        status: StatusCode,
+        retry_after: Option<Duration>,
+        reason: Text,
+    },
     #[error("the server cannot be reached: {0}")]
     Unreachable(String),
+    #[error("the URL names no chat: write https://api.telegram.org/botTOKEN/sendMessage?chat_id=ID")]
+    ChatId,
+    #[error("the recorder's proxy is no URL such as http://proxy.example.org:3128")]
+    Proxy,
 }
 
-fn header(line: &str) -> Result<(HeaderName, HeaderValue), DeliveryError> {
-    let parsed = line
-        .split_once(':')
-        .and_then(|(name, value)| name.parse().ok().zip(value.trim().parse().ok()));
-    parsed.ok_or(DeliveryError::Header)
-}
-
-fn uri(url: &str) -> Result<Uri, DeliveryError> {
-    let is_whole =
-        |uri: &Uri| matches!(uri.scheme_str(), Some("http" | "https")) && uri.host().is_some_and(|it| !it.is_empty());
-    url.parse().ok().filter(is_whole).ok_or(DeliveryError::Url)
+impl DeliveryError {
+    /// What it means for the next attempt.
+    pub(crate) fn kind(&self) -> Failed {
+        match self {
+            DeliveryError::Status {
+                retry_after: Some(delay),
+                ..
+            } => Failed::Busy(delay.as_millis().try_into().unwrap_or(u64::MAX)),
+            DeliveryError::Status { status, .. } if webhook::is_lasting(*status) => Failed::Refused,
+            _ => Failed::ForNow,
+        }
+    }
 }
 
 /// Any host can set a target, so each checks it again before it uses it.
@@ -79,9 +88,7 @@ pub fn check(target: &Target) -> Result<(), DeliveryError> {
             let wrong = to.iter().chain(from).find(|it| !it.splitn(2, '@').all(is_part));
             wrong.map_or(Ok(()), |it| Err(DeliveryError::Address(it.clone())))
         }
-        Target::Webhook { url, headers, .. } => {
-            uri(url).and_then(|_| headers.iter().try_for_each(|it| header(it).map(drop)))
-        }
+        Target::Webhook { url, format, headers } => webhook::check(url, *format, headers),
         Target::Command { program } => resolve(program).map(drop),
     }
 }
@@ -112,7 +119,10 @@ pub fn destination(target: &Target) -> Text {
     Text::from(match target {
         Target::Mail { to, .. } => format!("mail to {}", to.join(", ")),
         Target::Webhook { url, .. } => {
-            format!("webhook at {}", uri(url).unwrap_or_default().host().unwrap_or_default())
+            format!(
+                "webhook at {}",
+                webhook::uri(url).unwrap_or_default().host().unwrap_or_default()
+            )
         }
         Target::Command { program } => format!("command {program}"),
     })
@@ -128,12 +138,18 @@ pub(crate) struct Letter {
 
 impl Letter {
     /// `verdict`: which hosts may fail now.
-    pub(crate) fn new(message: &Message, machine: &str, host: &str, verdict: &Text) -> Letter {
+    pub(crate) fn new(message: &Message, target: &Target, (machine, host): (&str, &str), verdict: &Text) -> Letter {
         let (subject, severity) = (message.subject(machine), message.severity());
-        let body = format!(
-            "{}\nThis is from host {host}, whose verdict is now: {verdict}.\n",
-            message.body(machine, time::local)
-        );
+        let end = format!("\nThis is from host {host}, whose verdict is now: {verdict}.\n");
+        let bytes_max = match target {
+            Target::Webhook { format, .. } => webhook::bytes_max(*format),
+            _ => usize::MAX,
+        };
+        let body = message.body(
+            machine,
+            time::local,
+            bytes_max.saturating_sub(subject.len() + end.len()),
+        ) + &end;
         let json = json!({
             "machine": machine, "sender": host, "occasion": message.occasion, "severity": severity, "subject": subject, "body": body,
             "events": Value::from_iter(message.lines().iter().map(|it| time::json(&it.0))),
@@ -172,62 +188,10 @@ impl Letter {
                 .await
             }
             Target::Webhook { url, format, headers } => {
-                let posted = tokio::task::spawn_blocking(move || post(self.request(&url, format, &headers)?)).await;
+                let posted = tokio::task::spawn_blocking(move || webhook::post(self, &url, format, &headers)).await;
                 posted.unwrap_or_else(|error| Err(DeliveryError::Unreachable(error.to_string())))
             }
         }
-    }
-
-    fn request(self, url: &str, format: Format, headers: &[String]) -> Result<http::Request<String>, DeliveryError> {
-        let (post, json) = (http::Request::post(uri(url)?), "application/json");
-        let request = match format {
-            Format::Json => post.header("content-type", json).body(self.json.to_string()),
-            Format::Ntfy => post
-                .header("content-type", "text/plain; charset=utf-8")
-                .header("title", self.subject)
-                .header("priority", (self.severity as u16 + 2).max(3))
-                .body(self.body),
-            Format::Slack => {
-                let text = format!("{}\n{}", self.subject, self.body)
-                    .replace('&', "&amp;")
-                    .replace('<', "&lt;")
-                    .replace('>', "&gt;");
-                post.header("content-type", json)
-                    .body(json!({ "text": text, "mrkdwn": false }).to_string())
-            }
-        };
-        let mut request = request.map_err(|_| DeliveryError::Header)?;
-        request.headers_mut().extend(
-            headers
-                .iter()
-                .map(|it| header(it))
-                .collect::<Result<http::HeaderMap, _>>()?,
-        );
-        Ok(request)
-    }
-}
-
-fn post(request: http::Request<String>) -> Result<(), DeliveryError> {
-    let roots = rustls_native_certs::load_native_certs().certs;
-    let tls = TlsConfig::builder().root_certs(roots.iter().map(|it| Certificate::from_der(it).to_owned()).into());
-    let config = ureq::config::Config::builder()
-        .timeout_global(Some(TIMEOUT))
-        .user_agent("quorate")
-        .tls_config(tls.unversioned_rustls_crypto_provider(provider()).build());
-    // A redirection would turn the POST into a GET, which succeeds and tells nobody.
-    match config
-        .max_redirects(0)
-        .http_status_as_error(false)
-        .build()
-        .new_agent()
-        .run(request)
-    {
-        Ok(answer) if answer.status().is_success() => Ok(()),
-        Ok(answer) => Err(DeliveryError::Status(answer.status())),
-        Err(ureq::Error::Timeout(_)) => Err(DeliveryError::Timeout),
-        Err(ureq::Error::BadUri(_)) => Err(DeliveryError::Url),
-        Err(ureq::Error::Io(error)) => Err(DeliveryError::Unreachable(error.to_string())),
-        Err(error) => Err(DeliveryError::Unreachable(error.to_string())),
     }
 }
 
@@ -278,6 +242,8 @@ async fn run(program: &str, arguments: &[&str], input: &str) -> Result<(), Deliv
 
 #[cfg(test)]
 mod tests {
+    use quorate_history::Format;
+
     use super::*;
 
     #[test]

@@ -5,6 +5,7 @@
 //!   STATE_DIR/MACHINE.events/
 //!     N.day1      the records of day N since the UNIX epoch
 //!     settings1   the targets, with their secrets
+//!     settings2   the same, if some have a format that release 0.4.0 does not read; settings1 then lacks these
 //!     graphs1
 //!     boot1       the id of the host's last boot, and whether the recorder has ended in order
 //! ```
@@ -17,13 +18,13 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use nix::fcntl::OFlag;
-use quorate_history::{History, Record};
+use quorate_history::{History, Record, Settings};
 use quorate_host::durable;
 use quorate_host::recorder::Directory;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-pub(crate) const SETTINGS: &str = "settings1";
+pub(crate) const SETTINGS: [&str; 2] = ["settings1", "settings2"];
 pub(crate) const GRAPHS: &str = "graphs1";
 pub(crate) const BOOT: &str = "boot1";
 const DAY: &str = ".day1";
@@ -83,6 +84,27 @@ pub fn read_history(directory: &Directory, damaged: &mut Vec<PathBuf>) -> io::Re
         history.merge(read(directory.0.join(day(number)), damaged));
     }
     Ok(history)
+}
+
+pub(crate) fn read_settings(directory: &Directory, damaged: &mut Vec<PathBuf>) -> Settings {
+    let mut whole = Settings::default();
+    for name in SETTINGS {
+        whole.merge(read(directory.0.join(name), damaged).pop().unwrap_or_default());
+    }
+    whole
+}
+
+/// The later file comes first, so a loss of power between them loses no target.
+pub(crate) fn encode_settings(whole: &Settings) -> [(String, Vec<u8>); 2] {
+    let first = whole.in_first_format();
+    let second = if first == *whole {
+        Vec::new()
+    } else {
+        encode(&[whole; 2])
+    };
+    let mut files = [(SETTINGS[1].into(), second), (SETTINGS[0].into(), encode(&[&first; 2]))];
+    files.sort_by_key(|(_, bytes)| bytes.is_empty());
+    files
 }
 
 /// The notes in the inbox, by their files.

@@ -119,7 +119,8 @@ async fn test(shared: &Shared, only: Option<Text>, is_for_all: bool) -> Vec<Tria
             name,
             shared
                 .send((name, id, target.clone()), &Message::new(Occasion::Test))
-                .await,
+                .await
+                .map(|(why, _)| why),
         )
     }));
     let others = join_all(shared.others().into_iter().filter(|_| is_for_all).map(async |host| {

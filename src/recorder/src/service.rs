@@ -145,9 +145,7 @@ fn run_until(
 fn open(site: Site, hosts: quorate_store::recorders::Hosts) -> io::Result<(Rc<Shared>, Vec<PathBuf>)> {
     let (directory, mut damaged) = (site.directory(), Vec::new());
     let history = files::read_history(&directory, &mut damaged)?;
-    let settings = files::read(directory.0.join(files::SETTINGS), &mut damaged)
-        .pop()
-        .unwrap_or_default();
+    let settings = files::read_settings(&directory, &mut damaged);
     let shared = Shared {
         recorder: RefCell::new(Recorder::new((&site.host).into(), history, settings)),
         graphs: RefCell::new(

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use quorate_history::graphs::Graphs;
 use quorate_history::request::Request;
-use quorate_history::{Gossip, Message, Now, Record, Recorder, Target, Text};
+use quorate_history::{Failed, Gossip, Message, Now, Record, Recorder, Target, Text};
 use quorate_host::clock::{mono_ns, wall_ns};
 use quorate_protocol::log::LogError;
 use quorate_store::recorders::Hosts;
@@ -155,21 +155,18 @@ impl Shared {
     }
 
     /// Returns why the target has not taken the `message`.
-    pub async fn send(&self, (name, id, target): (&Text, u64, Target), message: &Message) -> Option<Text> {
+    pub async fn send(&self, (name, id, target): (&Text, u64, Target), message: &Message) -> Option<(Text, Failed)> {
         let site = self.site();
-        let letter = Letter::new(message, &site.machine, &site.host, &self.verdict.borrow());
-        let fault = letter
-            .send(target)
-            .await
-            .err()
-            .map(|error| Text::from(error.to_string()));
+        let letter = Letter::new(message, &target, (&site.machine, &site.host), &self.verdict.borrow());
+        let fault = letter.send(target).await.err();
+        let fault = fault.map(|error| (Text::from(error.to_string()), error.kind()));
         let before = self.faults.borrow_mut().remove(&id);
         match &fault {
             None => info!("target {name} has taken a message: {}", message.subject(&site.machine)),
-            Some(why) if before != fault => warn!("target {name} takes no message: {why}"),
+            Some((why, _)) if before.as_ref() != Some(why) => warn!("target {name} takes no message: {why}"),
             Some(_) => {}
         }
-        self.faults.borrow_mut().extend(fault.clone().map(|why| (id, why)));
+        self.faults.borrow_mut().extend(fault.clone().map(|(why, _)| (id, why)));
         fault
     }
 }

@@ -2,7 +2,7 @@
 
 use quorate_history::{Event, Sight, Text, View};
 use quorate_membership::health::{Ailment, Fitness};
-use quorate_membership::report::{MemberState, NodeState};
+use quorate_membership::report::{GuestTrouble, MemberState, NodeState};
 use quorate_membership::survey::{StoreKind, Survey};
 use quorate_membership::tolerance::{Standing, Tolerance};
 
@@ -24,6 +24,7 @@ pub(crate) fn view(seen: &Seen, site: &Site, names: &[String]) -> View {
     let mut view = View {
         hosts: names.iter().map(Text::from).collect(),
         sight: Sight::Blind,
+        knows_guest: false,
         conditions: Vec::new(),
     };
     let Some(survey) = &seen.survey else { return view };
@@ -32,6 +33,9 @@ pub(crate) fn view(seen: &Seen, site: &Site, names: &[String]) -> View {
         view.conditions
             .extend(conditions(survey, standing).into_iter().map(of_host));
     }
+    view.knows_guest = survey.nodes.values().any(|state| state.follows());
+    view.conditions
+        .extend(survey.guest.iter().filter_map(|it| Some((None, of_guest(it)?))));
     // A member that is cut off says for some seconds that it has a quorum, so the voters are counted.
     let has_members = survey.store == StoreKind::BuiltIn;
     let voters = || survey.standings.iter().filter(|it| it.vote.is_some() || !has_members);
@@ -61,6 +65,19 @@ pub(crate) fn view(seen: &Seen, site: &Site, names: &[String]) -> View {
         view.conditions.push((None, Event::Paused { why }));
     }
     view
+}
+
+fn of_guest(trouble: &GuestTrouble) -> Option<Event> {
+    match trouble {
+        GuestTrouble::Off { should_run, .. } => should_run.then_some(Event::GuestDown),
+        GuestTrouble::WrongClock { .. } => Some(Event::GuestClock {
+            why: trouble.to_string().into(),
+        }),
+        GuestTrouble::ServiceDown { check, why } => Some(Event::ServiceDown {
+            why: format!("{check}: {why}").into(),
+        }),
+        GuestTrouble::ServiceStarts { .. } | GuestTrouble::Unknown => None,
+    }
 }
 
 fn conditions(survey: &Survey, standing: &Standing) -> Vec<Event> {

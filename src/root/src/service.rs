@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::IpAddr;
+use std::path::Path;
 use std::sync::mpsc;
 
 use quorate_guest::settings::Config;
@@ -11,11 +12,14 @@ use quorate_node::lan::{self, Responder};
 use tokio::sync::watch;
 
 use super::keeper::Keeper;
+use super::tap;
 use super::ways::Wanted;
 
 /// Is the node's responder, while a `Keeper` looks after the host on a thread of its own. It follows the settings as they are edited.
-pub fn lan(settings: impl Fn() -> Result<Config, Failure>) -> Result<(), Failure> {
-    let mut config = settings()?;
+///
+/// `file`: the node's settings.
+pub fn lan(file: &Path) -> Result<(), Failure> {
+    let (mut config, mut taps) = (Config::for_root(file)?, None);
     let (mut responder, mut named) = (Responder::new(&config), BTreeMap::<IpAddr, usize>::new());
     let (to_keeper, turns) = mpsc::sync_channel::<Wanted>(1);
     let (to_responder, routers) = watch::channel(Vec::new());
@@ -49,6 +53,25 @@ pub fn lan(settings: impl Fn() -> Result<Config, Failure>) -> Result<(), Failure
         let failed = |error: io::Error| Failure::io(&error, format!("a packet socket cannot be opened: {error}"), fix);
         responder.follow(&config, routers.borrow().clone());
         responder.serve(floating).map_err(failed)?;
-        config = settings().unwrap_or(config); // somebody is editing them
+        config = Config::for_root(file).unwrap_or(config); // somebody is editing them
+        make_further_taps(file, &config, &mut taps).unwrap_or_else(|failure| tap::warn(&failure));
+    }
+}
+
+/// So a NIC is added without a command on each host. `seen`: the TAPs at the last call.
+fn make_further_taps(file: &Path, config: &Config, seen: &mut Option<Vec<String>>) -> Result<(), Failure> {
+    if let Some(proposed) = config.asked_for_taps(file) {
+        tap::prepare(&proposed, config)?;
+    }
+    let names = Vec::from_iter(config.usual_further_taps().map(|tap| tap.name.clone()));
+    let before = seen.replace(names.clone());
+    let is_new = |name: &String| {
+        before
+            .as_ref()
+            .map_or(!tap::exists(name), |before| !before.contains(name))
+    };
+    match names.iter().any(is_new) {
+        true => tap::create(config),
+        false => Ok(()),
     }
 }

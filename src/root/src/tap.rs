@@ -42,13 +42,26 @@ pub fn exists(interface: &str) -> bool {
     Path::new("/sys/class/net").join(interface).exists()
 }
 
-pub fn create(config: &Config) -> Result<(), Failure> {
-    for name in names(config) {
-        if !exists(name) {
-            ip(&format!("tuntap add dev {name} mode tap user {USER} group {USER}"))?;
-        }
-        start(name)?;
+fn make(name: &str) -> Result<(), Failure> {
+    if !exists(name) {
+        ip(&format!("tuntap add dev {name} mode tap user {USER} group {USER}"))?;
     }
+    start(name)
+}
+
+/// Makes those of the NICs that the guest is about to get. They lead nowhere until the node uses them.
+pub(crate) fn prepare(proposed: &Config, present: &Config) -> Result<(), Failure> {
+    proposed
+        .usual_further_taps()
+        .filter(|tap| !present.taps.contains(tap))
+        .try_for_each(|tap| {
+            tap.announce.iter().chain([&tap.name]).try_for_each(|name| make(name))?;
+            join_bridge(tap)
+        })
+}
+
+pub fn create(config: &Config) -> Result<(), Failure> {
+    names(config).try_for_each(|name| make(name))?;
     for (nic, nat) in config.cluster.translated() {
         let prefix = routed_prefix(nat, &config.cluster.networks[nic].options).map(IpNetwork::V6);
         let mut all = lan::external(config, nic)

@@ -300,6 +300,11 @@ impl Lab {
             .map(|it| it.to_string())
     }
 
+    /// False once the host has shut down.
+    pub fn is_on(&self, host: &str) -> bool {
+        self.leader(host).is_some()
+    }
+
     /// A script that runs its arguments on `host`, or a shell. It finds the host as `leader` does, also after a reboot.
     pub fn script_for(&self, host: &str) -> String {
         let outer = self.hosts[host].as_ref().expect("the host is on").id();

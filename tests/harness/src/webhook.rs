@@ -12,7 +12,7 @@ pub struct Posted {
     pub body: String,
 }
 
-/// It never answers at `/hangs`, and redirects `/moved`.
+/// It never answers at `/hangs`, redirects `/moved`, and wants ten minutes of rest at `/busy`.
 pub struct Webhook {
     pub address: SocketAddr,
     posted: Arc<Mutex<Vec<Posted>>>,
@@ -47,6 +47,10 @@ impl Webhook {
                 kept.lock().unwrap().push(new.clone());
                 match new.head.split(' ').nth(1) {
                     Some("/hangs") => hanging.push(stream),
+                    Some("/busy") => {
+                        let busy = b"HTTP/1.1 429 Busy\r\nRetry-After: 600\r\nContent-Length: 9\r\n\r\nslow down";
+                        drop(stream.write_all(busy))
+                    }
                     Some("/moved") => {
                         drop(stream.write_all(b"HTTP/1.1 301 Moved\r\nLocation: /\r\nContent-Length: 0\r\n\r\n"))
                     }
@@ -66,7 +70,7 @@ impl Webhook {
             .lock()
             .unwrap()
             .iter()
-            .filter(|it| it.head.starts_with(&format!("POST /{path} ")))
+            .filter(|it| it.head.split([' ', '?']).nth(1) == Some(&format!("/{path}")))
             .cloned()
             .collect()
     }

@@ -1,14 +1,15 @@
-//! `quorate guest cdrom` and `quorate guest resize`: short forms of a change of the settings.
+//! `quorate guest cdrom`, `resize` and `add-nic`: short forms of a change of the settings.
 
 use std::path::PathBuf;
 
 use clap::Args;
 use quorate_guest::settings::spelling;
 use quorate_manage::change::resize::Size;
-use quorate_manage::change::{Change, cdrom, resize};
+use quorate_manage::change::{Change, cdrom, nic, resize};
 
 use super::change::{ChangeArgs, tell};
 use crate::Failure;
+use crate::init::NetworkArgs;
 
 /// Arguments of `guest cdrom`.
 #[derive(Debug, Args)]
@@ -19,7 +20,7 @@ pub(crate) struct CdromArgs {
     /// Boot from it first; the guest must be off
     #[arg(long, conflicts_with = "eject")]
     boot: bool,
-    /// Take the CD out; only on a PC of hardware version 3 may the guest be running
+    /// Take the CD out; only on a PC of hardware version 3 or 4 may the guest be running
     #[arg(long, conflicts_with = "image")]
     eject: bool,
     #[command(flatten)]
@@ -37,6 +38,21 @@ pub(crate) struct ResizeArgs {
     size: Size,
     #[command(flatten)]
     change: ChangeArgs,
+}
+
+/// Arguments of `guest add-nic`.
+#[derive(Debug, Args)]
+pub(crate) struct NicArgs {
+    #[command(flatten)]
+    network: NetworkArgs,
+    #[command(flatten)]
+    change: ChangeArgs,
+}
+
+pub(crate) fn add_nic(it: NicArgs, node_file: impl FnOnce() -> Result<PathBuf, Failure>) -> Result<(), Failure> {
+    let options = it.change.options();
+    let changed = nic::add(&mut Change::begin(&options, node_file)?, &it.network.into())?;
+    tell(&changed, it.change.json)
 }
 
 fn disk_number(text: &str) -> Result<usize, &'static str> {

@@ -62,6 +62,7 @@ impl Backups {
         let genesis =
             Entry::begin(cluster.digest(files.hashes()).digest, start, id).outlining(build::version().clone(), devices);
         let definition = files.whole_definition(cluster, &genesis);
+        let stopped_at = guest.time().0.saturating_add_signed(guest.cluster_state().ahead_ns());
         let machine = guest.machine_mut().transplant(&definition).map_err(GuestError::from)?;
         drop(guest);
         let public = cluster.public_keys()?;
@@ -71,9 +72,14 @@ impl Backups {
             .map(|own| Keys::new(own, public.clone(), genesis.chain.0))
             .collect();
         let written = async {
-            NewLog::new(cluster, (genesis, &definition), keys, machine)?
-                .write(store, cluster, &definition)
-                .await
+            NewLog::new(
+                cluster,
+                (genesis, &definition),
+                keys,
+                (machine, start.0.saturating_sub(stopped_at)),
+            )?
+            .write(store, cluster, &definition)
+            .await
         };
         written.await.map_err(|error| match error {
             ConvertError::Log(error) => BackupError::Log(error).into(),

@@ -121,6 +121,7 @@ fn completed(cluster: &Cluster, written: &SharedSettings) -> settings::Cluster {
         ..own
     };
     whole.listed_witnesses = written.listed_witnesses;
+    whole.guest.supervision = written.guest.supervision;
     whole
 }
 
@@ -230,7 +231,12 @@ conversions! {
     }
     whole {
         board: it.board.split(',').next().unwrap_or_default().to_owned(),
-        choices: Version3::of(&it.board).unwrap_or_default(),
+        choices: {
+            let mut choices = Version3::of(&it.board).unwrap_or_default();
+            choices.is_version_4 = it.hardware == Some(4);
+            choices
+        },
+        supervision: Default::default(),
     }
     released {
         board: it.shown_board(),

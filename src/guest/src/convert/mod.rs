@@ -298,7 +298,7 @@ impl Old {
             kept,
             machine: sources.machine.clone(),
             last: tail.last.index,
-            log: NewLog::new(cluster, (genesis, &definition), keys, machine)?,
+            log: NewLog::new(cluster, (genesis, &definition), keys, (machine, 0))?,
             definition,
             id,
         })

@@ -53,15 +53,16 @@ pub(super) fn keys(cluster: &Cluster, genesis: &Entry) -> Result<Vec<Keys>, Conv
 }
 
 impl NewLog {
-    /// The log in which `machine` goes on. It is of `definition`, which is that of `genesis`.
+    /// The log in which `machine` goes on, `gap_ns` of real time after it has stopped. It is of `definition`, which is that of `genesis`.
     pub fn new(
         cluster: &Cluster,
         (genesis, definition): (Entry, &Definition),
         keys: Vec<Keys>,
-        machine: Machine,
+        (machine, gap_ns): (Machine, u64),
     ) -> Result<NewLog, ConvertError> {
         let mut guest = Guest::new(definition, &networks(cluster), None, &genesis)?;
         *guest.machine_mut() = machine;
+        guest.note_gap(gap_ns);
         let nodes = keys.len() as u16;
         let membership = Payload::Membership {
             ready: Vec::new(),

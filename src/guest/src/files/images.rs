@@ -249,7 +249,8 @@ impl GuestFiles {
         let (disks, cd, added) = self.disks(cluster, known);
         let fixed = cluster.fixed_digest(&fixed);
         let devices = DeviceConfig::of(fixed, (&disks, cd.as_ref(), &added), &macs(cluster), &networks(cluster))
-            .with_ports_of(known);
+            .with_ports_of(known)
+            .with_supervision(cluster.guest.supervision.clone());
         // No program that lacks ports has hardware version 3.
         if cluster.guest.version_3().is_some() {
             devices.with_ports()
@@ -399,6 +400,7 @@ impl Cluster {
         }
         guest.macs.truncate(device_config.nics.len());
         self.networks.truncate(device_config.nics.len());
+        self.guest.supervision.clone_from(&device_config.supervision);
         self.follow_networks(device_config);
     }
 

@@ -78,7 +78,7 @@ impl Files {
     }
 
     /// Whether this host needs no approval, or `settings` have one that is valid here.
-    fn is_approved(&self, settings: &SharedSettings) -> Result<bool, ConfigError> {
+    pub(super) fn is_approved(&self, settings: &SharedSettings) -> Result<bool, ConfigError> {
         let Some((key, public)) = self.public()? else {
             return Ok(true);
         };

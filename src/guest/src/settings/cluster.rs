@@ -381,8 +381,10 @@ pub(super) fn resolve(source: &Source, file: ClusterFile) -> Result<Cluster, Con
     }
     let networks = several::all(file.network);
     let nics: Vec<_> = networks.iter().map(|network| network.get_ref().model.clone()).collect();
+    let check = file.guest.get_ref().check_place();
     let guest = guest::resolve(source, file.guest, &machine, &nics)?;
     let networks = network::resolve(source, &networks, file.node.get_ref(), &machine, &guest)?;
+    guest.supervision.check_nic(source, &check, &networks)?;
     let detect = resolve_detect(source, file.detect)?;
     let plain = |node: NodeTable| ClusterNode {
         name: node.name.into_inner(),

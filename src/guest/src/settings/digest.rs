@@ -171,7 +171,9 @@ impl Cluster {
 impl Guest {
     /// Its board among the parts of the digest.
     pub(crate) fn shown_board(&self) -> String {
-        match self.choices == Version3::default() {
+        let mut plain = Version3::default();
+        plain.is_version_4 = self.choices.is_version_4;
+        match self.choices == plain {
             true => self.board.clone(),
             false => self.choices.board(),
         }

@@ -5,6 +5,7 @@
 mod boot_order;
 mod disk;
 mod pc;
+mod supervision;
 mod version_3;
 
 use std::path::PathBuf;
@@ -24,6 +25,8 @@ pub use boot_order::BootDisk;
 use disk::DiskTable;
 pub use disk::{Bus, Disk, Media};
 pub use pc::{PC_CPU, PC_HARDWARE};
+use supervision::CheckTable;
+pub use supervision::{CatchUp, Check, Connection, OnPowerOff, Supervision, WallClock};
 
 /// A board has slots for a few.
 pub(crate) const DISKS_MAX: usize = 4;
@@ -88,6 +91,9 @@ pub struct Guest {
     /// A saved machine to continue from.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub saved: Option<PathBuf>,
+    /// The keys `on_power_off`, `catch_up`, `wall_clock` and `check`.
+    #[serde(flatten, serialize_with = "supervision::serialize")]
+    pub supervision: Supervision,
     /// Its screens, keyboards and pointers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub screen: Option<Screens>,
@@ -168,6 +174,20 @@ pub(super) struct GuestTable {
     cloud_init: Option<CloudInitTable>,
     #[serde(default, rename = "disk")]
     disks: Vec<Spanned<DiskTable>>,
+    #[serde(default)]
+    on_power_off: OnPowerOff,
+    #[serde(default)]
+    catch_up: CatchUp,
+    #[serde(default)]
+    wall_clock: WallClock,
+    check: Option<Spanned<CheckTable>>,
+}
+
+impl GuestTable {
+    /// Where `[guest.check]` is in the file.
+    pub(super) fn check_place(&self) -> Spanned<()> {
+        Spanned::new(self.check.as_ref().map(Spanned::span).unwrap_or_default(), ())
+    }
 }
 
 /// Checks what the shape cannot say, and fills in what is derived.
@@ -206,7 +226,8 @@ pub(super) fn resolve(
     let screen = screen.map(|screen| screen.resolve(table.kernel.is_some(), version > 1));
     pc::check_vga(source, &table, screen)?;
     check_disk_count(source, &table, version)?;
-    let choices = version_3::choices(source, &table)?;
+    let choices = version_3::choices(source, &table, version)?;
+    let supervision = supervision::resolve(source, &table, version)?;
     let cloud_init = table
         .cloud_init
         .map(|table| cloud_init::resolve(source, table, machine));
@@ -231,6 +252,7 @@ pub(super) fn resolve(
         macs: macs(source, table.mac, machine, nics.len())?,
         boot_order,
         saved: table.saved.map(|path| source.relative(&path)),
+        supervision,
         screen,
         cloud_init: cloud_init.transpose()?,
         disks: disks.collect::<Result<_, _>>()?,

@@ -53,7 +53,7 @@ fn checked(source: &Source) -> Result<Table, ConfigError> {
             (Some(_), Some(other)) => {
                 let fix = match other.as_str() {
                 "disk" => "write [[guest.disk]]".to_owned(),
-                "cloud_init" | "screen" => format!("write [guest.{other}]"),
+                "cloud_init" | "screen" | "check" => format!("write [guest.{other}]"),
                 _ => "move it below the headline [guest] if it is the guest's; for other settings, use the options, or \
                       `quorate config edit` later".to_owned(),
             };
@@ -83,7 +83,8 @@ impl Cluster {
     ///
     /// # Errors
     /// A key is wrong.
-    pub fn around(keys: Table) -> Result<Cluster, ConfigError> {
+    pub fn around(mut keys: Table) -> Result<Cluster, ConfigError> {
+        keys.remove("check"); // it depends on the networks
         let nics = keys
             .get("mac")
             .and_then(Value::as_array)

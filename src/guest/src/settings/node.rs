@@ -16,11 +16,10 @@ use super::cluster_at::ClusterAt;
 use super::error::Source;
 use super::screen::{self, Vnc};
 use super::several::OneOrMore;
+use super::taps::{INTERFACE_BYTES_MAX, usual_taps};
 use super::values::{Bounded, Mac};
 use super::{ConfigError, Mode, SharedSettings, several};
 
-/// Longest name of a network interface (`IFNAMSIZ` - 1).
-const INTERFACE_BYTES_MAX: usize = 15;
 /// Routers of one site forget a route in some 20 ms. But the kernel may tell the routing daemon a second late, when another link of
 /// the host changed just now.
 const WITHDRAW_MS: u64 = 1500;
@@ -279,6 +278,23 @@ struct TapTable {
     reach: Option<Spanned<Vec<IpNetwork>>>,
 }
 
+impl TapTable {
+    fn usual(names: [String; 2]) -> TapTable {
+        let [name, announce] = names.map(|name| Spanned::new(0..0, name));
+        TapTable {
+            name,
+            mac: None,
+            announce: Some(announce),
+            withdraw_ms: None,
+            bridge: None,
+            watch_links: Vec::new(),
+            need_links: NeedLinks::default(),
+            refuse: None,
+            reach: None,
+        }
+    }
+}
+
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 struct LogTable {
@@ -414,6 +430,10 @@ fn resolve_taps(
     let nics = cluster.networks.len();
     if cluster.revision.is_some() || differs_from_file {
         tables.truncate(nics); // the log may have removed a NIC, or the files may have a new one
+    }
+    if cluster.revision.is_some() {
+        let usual = |nic| Spanned::new(span.clone(), TapTable::usual(usual_taps(&cluster.machine, nic)));
+        tables.extend((tables.len().max(1)..nics).map(usual)); // the log has added a NIC
     }
     if tables.len() != nics {
         let what = format!("{} for the {nics} NICs of machine {:?}", tables.len(), cluster.machine);

@@ -15,7 +15,7 @@ use super::error::Source;
 use super::{Bounded, ClusterNode, ConfigError};
 
 /// The usual one for HTTPS without privileges.
-pub(super) const PORT: u16 = 8443;
+pub const PORT: u16 = 8443;
 
 /// Settings of the browser console, checked.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::network::Networks;
 use super::{DeviceConfig, DeviceConfigError, Guest, GuestError, NetworkConfig};
+use crate::settings::Supervision;
 
 /// What the log has said of outlines: replicated state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,8 +67,19 @@ impl DeviceConfigs {
         self.present.changes_to(next).is_err() && self.present.kept_in(next).is_ok()
     }
 
-    pub(super) fn present(self) -> DeviceConfig {
-        self.present
+    pub(super) fn present(&self) -> &DeviceConfig {
+        &self.present
+    }
+
+    /// Those of the present one, and of the one that is due.
+    pub(super) fn supervisions(&self) -> [Supervision; 2] {
+        let due = self.due.as_ref().map(|it| it.supervision.clone());
+        [self.present.supervision.clone(), due.unwrap_or_default()]
+    }
+
+    pub(super) fn set_supervisions(&mut self, [present, due]: [Supervision; 2]) {
+        self.present.supervision = present;
+        self.due = self.due.take().map(|it| it.with_supervision(due));
     }
 
     pub(super) fn take_in(&mut self, turns: &[ClusterEvent]) {

@@ -1,4 +1,4 @@
-//! What of a guest's definition can change while it runs: its disks, and its cards with their networks.
+//! What of a guest's definition can change while it runs: its disks, its cards with their networks, and its supervision.
 //!
 //! The log says what the guest has: its first entry holds the first [`DeviceConfig`], and a switch may bring the next one. The settings
 //! only supply the images, and say what the operator wants next. So a node can be restarted while its settings are ahead of the log,
@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use super::NetworkConfig;
 use super::nic::{Nic, PortSince};
+use crate::settings::Supervision;
 
 /// The first byte of an encoded outline; postcard follows. Only the second format has [`NetworkConfig::Translated`]. The first one
 /// is written where that is enough, so that the program of the first release still reads it.
@@ -24,6 +25,8 @@ const FORMAT: u8 = 2;
 const FORMAT_FIRST: u8 = 1;
 /// That of NICs with ports. A PC then has the second revision of its processor.
 const FORMAT_PORTS: u8 = 3;
+/// Postcard of a [`Supervision`] that is not the default follows, and then the rest in one of the other formats.
+const FORMAT_SUPERVISION: u8 = 4;
 
 const PORT_CHANGE: &str = "it gets a port, in which frames wait until the guest has room";
 
@@ -39,6 +42,8 @@ pub struct DeviceConfig {
     pub(crate) added: Vec<Added>,
     /// What is in a built-in CD drive.
     cd: Option<DiskConfig>,
+    /// The earlier formats have no place for it, so serde leaves it out.
+    pub(crate) supervision: Supervision,
 }
 
 /// The same as the log has it: a CD is the last disk, with a quota of zero. Only the third format has one.
@@ -54,6 +59,7 @@ impl From<Stored> for DeviceConfig {
             nics,
             added,
             cd,
+            supervision: Supervision::default(),
         }
     }
 }
@@ -191,7 +197,12 @@ impl DeviceConfig {
                 written_bytes_max: 0,
                 ..disk(cd)
             }),
+            supervision: Supervision::default(),
         }
+    }
+
+    pub(crate) fn with_supervision(self, supervision: Supervision) -> DeviceConfig {
+        DeviceConfig { supervision, ..self }
     }
 
     /// The first one of a log. `None`: the log was begun without, and its guest never changes.
@@ -217,7 +228,11 @@ impl DeviceConfig {
             false if self.has_first_format() => FORMAT_FIRST,
             false => FORMAT,
         };
-        let bytes = postcard::to_extend(self, vec![format]).expect("plain data: postcard cannot refuse it");
+        let bytes = match self.supervision == Supervision::default() {
+            true => postcard::to_stdvec(&(format, self)),
+            false => postcard::to_stdvec(&(FORMAT_SUPERVISION, &self.supervision, format, self)),
+        };
+        let bytes = bytes.expect("plain data: postcard cannot refuse it");
         bytes.try_into().expect("the limit has room for the largest guest")
     }
 
@@ -226,7 +241,17 @@ impl DeviceConfig {
     /// # Errors
     /// These bytes are none.
     pub fn decode(encoded: &EncodedDeviceConfig) -> Result<DeviceConfig, DeviceConfigError> {
-        let (format, rest) = encoded.as_bytes().split_first().ok_or(DeviceConfigError::Format)?;
+        let (supervision, rest) = match encoded.as_bytes() {
+            [FORMAT_SUPERVISION, rest @ ..] => {
+                postcard::take_from_bytes(rest).map_err(|_| DeviceConfigError::Format)?
+            }
+            rest => (Supervision::default(), rest),
+        };
+        DeviceConfig::decode_devices(rest).map(|it| it.with_supervision(supervision))
+    }
+
+    fn decode_devices(bytes: &[u8]) -> Result<DeviceConfig, DeviceConfigError> {
+        let (format, rest) = bytes.split_first().ok_or(DeviceConfigError::Format)?;
         match (*format, postcard::take_from_bytes::<DeviceConfig>(rest)) {
             (FORMAT_FIRST, Ok((device_config, []))) if device_config.has_first_format() => Ok(device_config),
             (FORMAT, Ok((device_config, []))) if !device_config.has_ports() => Ok(device_config),
@@ -290,6 +315,7 @@ impl DeviceConfig {
     pub fn continues(&self, old: &DeviceConfig) -> bool {
         let mut nics = self.nics.iter().zip(&old.nics);
         (self.fixed, &self.disks, self.cd, self.nics.len()) == (old.fixed, &old.disks, old.cd, old.nics.len())
+            && self.supervision == old.supervision
             && nics.all(|(own, old)| own.mac == old.mac && own.network.continues(&old.network))
     }
 
@@ -319,6 +345,7 @@ impl DeviceConfig {
     pub fn says_the_same(&self, other: &DeviceConfig) -> bool {
         (self.fixed, &self.disks, self.cd, self.macs()) == (other.fixed, &other.disks, other.cd, other.macs())
             && self.networks().eq(other.networks())
+            && self.supervision == other.supervision
     }
 
     /// Checks that a host with `settings` has what this guest needs: its images, and a TAP of the right kind for each card.
@@ -406,6 +433,10 @@ impl DeviceConfig {
             let changed = old.keys().into_iter().zip(new.keys()).filter(|(old, new)| old != new);
             lines.extend(changed.map(|((key, old), (_, new))| format!("{part}: {key} from {old} to {new}")));
         }
+        if self.supervision != next.supervision {
+            let [old, new] = [self, next].map(|it| toml::Value::Table(it.supervision.keys()));
+            lines.push(format!("supervision: from {old} to {new}"));
+        }
         Ok(lines)
     }
 
@@ -488,7 +519,7 @@ impl DeviceConfig {
     /// What the settings that make `definition` and `networks` say. The caller has compared what cannot change.
     pub(crate) fn beside(&self, definition: &Definition, networks: &[NetworkConfig]) -> DeviceConfig {
         let disks = (&definition.disks[..], definition.cd.as_ref(), &definition.added[..]);
-        DeviceConfig::of(self.fixed, disks, &definition.macs, networks)
+        DeviceConfig::of(self.fixed, disks, &definition.macs, networks).with_supervision(self.supervision.clone())
     }
 }
 

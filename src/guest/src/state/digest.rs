@@ -66,6 +66,9 @@ impl Guest {
             &self.chain,
         ]
         .concat();
+        if let Some(supervised) = self.supervised() {
+            bytes = postcard::to_extend(&supervised, bytes).expect("plain data: postcard cannot refuse it");
+        }
         if let Some(Stopped { index, why }) = &self.stopped {
             bytes.extend(index.0.to_le_bytes().into_iter().chain(why.bytes()));
         }

@@ -1,8 +1,9 @@
-//! What the log says, in the machine's terms.
+//! What the log says in the machine's terms, and the reverse.
 
 use machine::SnapshotAction;
 use machine::{ClusterView, Input};
-use quorate_protocol::log::{Button, Entry, Size, SnapshotCommand, SnapshotVerb};
+use quorate_protocol::log::{AgreedTime, Button, Entry, Size, SnapshotCommand, SnapshotVerb};
+use quorate_protocol::replica::Activity;
 use quorate_protocol::replica::cluster_state::ClusterState;
 
 pub(super) fn pressed(button: Button) -> Input {
@@ -60,5 +61,15 @@ pub(super) fn restarts(input: &machine::Input) -> bool {
     match input {
         machine::Input::Snapshot { action, .. } => *action == SnapshotAction::Revert,
         input => matches!(input, machine::Input::Reset | machine::Input::Clear),
+    }
+}
+
+pub(super) fn activity(of: machine::Activity) -> Activity {
+    match of {
+        machine::Activity::Busy => Activity::Busy,
+        machine::Activity::Idle { next_timer } => Activity::Idle {
+            next_timer: next_timer.map(|time| AgreedTime(time.0)),
+        },
+        machine::Activity::Stopped => Activity::Stopped,
     }
 }

@@ -22,6 +22,7 @@ mod people;
 mod port;
 mod saved;
 mod stopped;
+mod supervisor;
 
 #[cfg(test)]
 pub(crate) mod test;
@@ -38,9 +39,10 @@ use quorate_protocol::replica::Activity;
 use quorate_protocol::replica::cluster_state::{ClusterEvent, ClusterState};
 
 use change::{Changes, DeviceConfigs, Fitted};
-use inputs::{pressed, resized, snapshot, told};
+use inputs::{activity, pressed, resized, snapshot, told};
 use network::Networks;
 use people::People;
+use supervisor::{Ended, Moment, Supervisor};
 
 pub use device_config::{DeviceConfig, DeviceConfigError};
 #[doc(hidden)]
@@ -54,6 +56,8 @@ pub use saved::{GuestAssembly, Saved};
 #[doc(hidden)]
 pub use stopped::Care;
 pub use stopped::Stopped;
+#[doc(hidden)]
+pub use supervisor::{AgentView, FileSystem, GuestView, Restart, TRIM, Trimmed, fuzz_answers};
 
 // Names of release 0.1.0.
 #[doc(hidden)]
@@ -161,6 +165,8 @@ pub struct Begun {
     /// What the machine has to apply.
     pub entry: machine::Entry,
     began: AgreedTime,
+    /// The machine's count before it.
+    resets: u64,
     outcome: Outcome,
 }
 
@@ -198,6 +204,9 @@ pub struct Guest {
     cluster_state: ClusterState,
     changes: Option<Changes>,
     stopped: Option<Stopped>,
+    supervisor: Supervisor,
+    /// Of the last entry. It is no state.
+    restart: Option<Restart>,
     applied: Index,
     chain: [u8; 32],
 }
@@ -226,6 +235,8 @@ impl Guest {
         };
         machine.set_revision(fitted.revision());
         Ok(Guest {
+            supervisor: Supervisor::beside(&machine, present(&fitted.changes), 0),
+            restart: None,
             machine,
             networks: fitted.with_ports(Networks::new(&fitted.networks)?),
             people: People::default(),
@@ -293,13 +304,21 @@ impl Guest {
     pub fn apply_with_care(&mut self, entry: &Entry, care: Care, show: &mut dyn FnMut(&Effect)) -> Outcome {
         let mut begun = self.begin(entry);
         begun.outcome.effects.iter().for_each(&mut *show);
-        let Guest { machine, networks, .. } = self;
+        let Guest {
+            machine,
+            networks,
+            supervisor,
+            changes,
+            ..
+        } = self;
         if care != Care::Usual {
             machine.use_portable_code();
         }
         let mut send = |frame, outcome: &mut Outcome| {
             let shown = outcome.effects.len();
-            networks.let_out(frame, outcome);
+            if !supervisor.takes(&frame, present(changes)) {
+                networks.let_out(frame, outcome);
+            }
             outcome.effects[shown..].iter().for_each(&mut *show);
         };
         let outputs = match care {
@@ -333,6 +352,7 @@ impl Guest {
         self.change();
         let begin = nat::AgreedTime(self.machine.time().0);
         let mut outcome = Outcome::new();
+        let author = self.cluster_state.marks().incarnation(entry.author);
         let turns = self.cluster_state.take_in(entry);
         outcome.turns = turns.expect("the replica hands out entries whose inputs are next");
         if let Some(changes) = &mut self.changes {
@@ -351,6 +371,15 @@ impl Guest {
                 self.take_in(&input.payload, input.id.origin, begin, &mut inputs, &mut outcome);
             }
         }
+        let moment = Moment {
+            now: begin.0,
+            ahead_ns: self.cluster_state.ahead_ns(),
+            has_new_author: (1..self.cluster_state.marks().incarnation(entry.author)).contains(&author),
+            is_cutover: outcome.turns.contains(&ClusterEvent::Switched),
+        };
+        self.machine.set_real_time(moment.ahead_ns);
+        let guest = (&self.machine, present(&self.changes));
+        self.restart = self.supervisor.begin(moment, guest, &mut inputs);
         self.networks.pass_ports(&mut inputs, &self.machine);
         if self.machine.options().aware {
             inputs.push(told(entry, self.machine.time(), &self.cluster_state));
@@ -359,18 +388,28 @@ impl Guest {
             ticks: machine::Ticks(entry.grant.ticks),
             until: machine::AgreedTime(entry.grant.until.0),
         };
-        let entry = machine::Entry { inputs, grant };
-        let began = AgreedTime(begin.0);
-        Begun { entry, began, outcome }
+        Begun {
+            entry: machine::Entry { inputs, grant },
+            began: AgreedTime(begin.0),
+            resets: self.machine.counters().resets,
+            outcome,
+        }
     }
 
     /// The second half: processes the machine's `outputs`. Some of their frames may have been sent before.
-    pub fn finish(&mut self, entry: &Entry, begun: Begun, outputs: machine::Outputs) -> Outcome {
+    pub fn finish(&mut self, entry: &Entry, begun: Begun, mut outputs: machine::Outputs) -> Outcome {
         let mut outcome = begun.outcome;
         for frame in outputs.frames {
-            self.networks.let_out(frame, &mut outcome);
+            if !self.supervisor.takes(&frame, present(&self.changes)) {
+                self.networks.let_out(frame, &mut outcome);
+            }
         }
         self.note_outputs(&outcome.effects, &outputs.serial);
+        let ended = Ended {
+            has_booted: self.machine.counters().resets > begun.resets,
+            has_failed: outputs.failure.is_some(),
+        };
+        self.supervisor.finish(&self.machine, ended, &mut outputs.serial);
         // At a switch, too, some nodes may go on with a machine that was restored.
         let takes_draft = outcome
             .turns
@@ -516,8 +555,9 @@ impl Guest {
         let translation = mine.networks != theirs.networks;
         let outputs = mine.outputs != theirs.outputs;
         let stopped = self.stopped != other.stopped;
-        let names = ["translation", "outputs", "stopped", "held keys"].into_iter();
-        let differ = names.zip([translation, outputs, stopped, self.people != other.people]);
+        let (people, supervisor) = (self.people != other.people, self.supervised() != other.supervised());
+        let names = ["translation", "outputs", "stopped", "held keys", "supervisor"].into_iter();
+        let differ = names.zip([translation, outputs, stopped, people, supervisor]);
         differ.filter(|(_, differs)| *differs).map(|(name, _)| name).collect()
     }
 
@@ -531,6 +571,10 @@ impl Guest {
     pub fn changed_since(&self, mark: Option<&Mark>) -> impl Iterator<Item = Block<'_>> {
         self.machine.changed_since(mark)
     }
+}
+
+fn present(changes: &Option<Changes>) -> Option<&DeviceConfig> {
+    changes.as_ref().map(|it| it.device_configs.present())
 }
 
 fn membership(turn: &ClusterEvent) -> Option<Effect> {
@@ -548,15 +592,5 @@ fn ignored(turn: &ClusterEvent) -> Option<usize> {
     match turn {
         ClusterEvent::Ignored { place, .. } => Some(*place),
         _ => None,
-    }
-}
-
-fn activity(of: machine::Activity) -> Activity {
-    match of {
-        machine::Activity::Busy => Activity::Busy,
-        machine::Activity::Idle { next_timer } => Activity::Idle {
-            next_timer: next_timer.map(|time| AgreedTime(time.0)),
-        },
-        machine::Activity::Stopped => Activity::Stopped,
     }
 }

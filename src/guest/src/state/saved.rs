@@ -6,6 +6,7 @@
 //!  4  1  format
 //!  5  1  length of the name of the version that executes the next entry; 0: the log names none
 //!  6  .  that name
+//!     .  in format 7: postcard of `Supervised`, and a byte with the format of the rest
 //!     .  in formats 2, 3, 5 and 6: postcard of `DeviceConfigs`
 //!     .  postcard of `Description`, and of `Stopped` if the machine failed
 //! ```
@@ -24,7 +25,9 @@ use serde::{Deserialize, Serialize};
 use super::change::{Changes, DeviceConfigs, Fitted};
 use super::network::{Networks, SavedNetwork};
 use super::people::People;
+use super::supervisor::Supervisor;
 use super::{DeviceConfig, Guest, GuestError, NetworkConfig, Stopped};
+use crate::settings::Supervision;
 
 const MAGIC: [u8; 4] = *b"QGST";
 /// The format of descriptions that is written, that of a guest with outlines of the first format, that of a guest without any, and
@@ -37,7 +40,9 @@ const FORMAT_PLAIN_SETTINGS: u8 = 4;
 const FORMAT_SETTINGS: u8 = 5;
 /// That of a guest whose NICs have ports.
 const FORMAT_PORTS: u8 = 6;
-pub(super) const FORMATS: RangeInclusive<u8> = FORMAT_PLAIN..=FORMAT_PORTS;
+/// That of a guest with an agent's port, or with settings for its supervision.
+const FORMAT_SUPERVISED: u8 = 7;
+pub(super) const FORMATS: RangeInclusive<u8> = FORMAT_PLAIN..=FORMAT_SUPERVISED;
 
 /// A saved guest: the data to restore it, given the same definition and settings.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,6 +53,26 @@ pub struct Saved {
     rest: Rest,
     stopped: Option<Stopped>,
     device_configs: Option<DeviceConfigs>,
+    supervised: Option<Supervised>,
+}
+
+/// What the earlier formats lack.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Supervised {
+    /// See [`DeviceConfigs::supervisions`].
+    settings: [Supervision; 2],
+    /// `None`: it is replicated only from the next entry on.
+    supervisor: Option<Supervisor>,
+}
+
+impl Supervised {
+    /// Completes the `device_configs` that were stored with it.
+    fn complete(this: Option<&Supervised>, mut device_configs: Option<DeviceConfigs>) -> Option<DeviceConfigs> {
+        if let Some((this, device_configs)) = this.zip(device_configs.as_mut()) {
+            device_configs.set_supervisions(this.settings.clone());
+        }
+        device_configs
+    }
 }
 
 /// Everything replicated but the machine, and why it is off.
@@ -79,7 +104,18 @@ impl Guest {
             rest: self.rest(),
             stopped: self.stopped.clone(),
             device_configs: self.changes.as_ref().map(|changes| changes.device_configs.clone()),
+            supervised: self.supervised(),
         }
+    }
+
+    /// `None`: the earlier formats have room for this guest.
+    pub(super) fn supervised(&self) -> Option<Supervised> {
+        let settings = self.changes.as_ref().map(|it| it.device_configs.supervisions());
+        let supervised = Supervised {
+            settings: settings.unwrap_or_default(),
+            supervisor: self.supervisor.is_replicated().then(|| self.supervisor.clone()),
+        };
+        (supervised.supervisor.is_some() || supervised.settings != <[Supervision; 2]>::default()).then_some(supervised)
     }
 
     pub(super) fn rest(&self) -> Rest {
@@ -101,10 +137,11 @@ impl Guest {
         saved: &Saved,
     ) -> Result<Guest, GuestError> {
         let definition = &*definition.whole();
-        let fitted = Fitted::new(definition, networks, saved.device_configs.clone())?;
-        let machine = Machine::restore(&fitted.definition, &State(saved.machine.clone()))?;
-        let (at, stopped) = ((saved.applied, saved.chain), saved.stopped.clone());
-        Guest::with(machine, fitted, at, saved.rest.clone(), stopped)
+        let fitted = saved.fitted(definition, networks)?;
+        saved.with(
+            Machine::restore(&fitted.definition, &State(saved.machine.clone()))?,
+            fitted,
+        )
     }
 
     /// A guest in strict mode that continues from another guest's saved state, with its machine's registers and memory in
@@ -119,10 +156,9 @@ impl Guest {
         hal: Box<dyn Hal>,
     ) -> Result<Guest, GuestError> {
         let definition = &*definition.whole();
-        let fitted = Fitted::new(definition, networks, saved.device_configs.clone())?;
+        let fitted = saved.fitted(definition, networks)?;
         let machine = Machine::strict_from(&fitted.definition, &State(saved.machine.clone()), hal)?;
-        let (at, stopped) = ((saved.applied, saved.chain), saved.stopped.clone());
-        Guest::with(machine, fitted, at, saved.rest.clone(), stopped)
+        saved.with(machine, fitted)
     }
 
     fn with(
@@ -130,9 +166,15 @@ impl Guest {
         fitted: Fitted,
         (applied, chain): (Index, [u8; 32]),
         rest: Rest,
-        stopped: Option<Stopped>,
+        (stopped, supervised): (Option<Stopped>, Option<Supervised>),
     ) -> Result<Guest, GuestError> {
+        let devices = fitted.changes.as_ref().map(|it| it.device_configs.present());
+        let supervisor = supervised.and_then(|it| it.supervisor);
+        let supervisor =
+            supervisor.unwrap_or_else(|| Supervisor::beside(&machine, devices, rest.cluster_state.ahead_ns()));
         Ok(Guest {
+            supervisor,
+            restart: None,
             machine,
             networks: fitted.with_ports(Networks::restore(&fitted.networks, rest.networks)?),
             outputs: rest.outputs,
@@ -158,7 +200,7 @@ impl Guest {
     /// # Errors
     /// `description` is malformed.
     pub fn device_config_in(description: &[u8]) -> Result<Option<DeviceConfig>, GuestError> {
-        Ok(read(description)?.device_configs.map(DeviceConfigs::present))
+        Ok(read(description)?.device_configs.map(|it| it.present().clone()))
     }
 
     #[doc(hidden)]
@@ -193,7 +235,13 @@ impl Guest {
         const PLAIN: &str = "plain data: postcard cannot refuse it";
         let name = self.cluster_state.version().map_or("", Version::as_str).as_bytes();
         let length = u8::try_from(name.len()).expect("names of versions are short");
-        let head = |format| [&MAGIC[..], &[format, length], name].concat();
+        let head = |format: u8| match self.supervised() {
+            Some(supervised) => {
+                let head = [&MAGIC[..], &[FORMAT_SUPERVISED, length], name].concat();
+                postcard::to_extend(&(supervised, format), head).expect(PLAIN)
+            }
+            None => [&MAGIC[..], &[format, length], name].concat(),
+        };
         let has_settings = self.cluster_state.settings_entry().is_some() || self.cluster_state.proposal().is_some();
         let head = match &self.changes {
             Some(Changes { device_configs, .. }) => {
@@ -219,6 +267,21 @@ impl Guest {
     }
 }
 
+impl Saved {
+    fn fitted(&self, definition: &Definition, networks: &[NetworkConfig]) -> Result<Fitted, GuestError> {
+        let device_configs = Supervised::complete(self.supervised.as_ref(), self.device_configs.clone());
+        Fitted::new(definition, networks, device_configs)
+    }
+
+    fn with(&self, machine: Machine, fitted: Fitted) -> Result<Guest, GuestError> {
+        let (at, further) = (
+            (self.applied, self.chain),
+            (self.stopped.clone(), self.supervised.clone()),
+        );
+        Guest::with(machine, fitted, at, self.rest.clone(), further)
+    }
+}
+
 /// Format, version, and the rest.
 fn read_head(description: &[u8]) -> Option<(u8, Option<Version>, &[u8])> {
     let ([format, length], rest) = description.strip_prefix(&MAGIC)?.split_first_chunk()?;
@@ -235,12 +298,22 @@ struct Described {
     device_configs: Option<DeviceConfigs>,
     description: Description,
     stopped: Option<Stopped>,
+    supervised: Option<Supervised>,
 }
 
 fn read(description: &[u8]) -> Result<Described, GuestError> {
     let head = read_head(description).filter(|(format, ..)| FORMATS.contains(format));
     let (format, version, rest) = head.ok_or(GuestError::Format)?;
+    let ((supervised, format), rest) = match format {
+        FORMAT_SUPERVISED => {
+            postcard::take_from_bytes::<(Supervised, u8)>(rest).map(|(it, rest)| ((Some(it.0), it.1), rest))?
+        }
+        _ => ((None, format), rest),
+    };
+    let mut supervisor = supervised.iter().flat_map(|it| &it.supervisor);
     let (device_configs, rest) = match format {
+        0 | FORMAT_SUPERVISED.. => return Err(GuestError::Format),
+        _ if !supervisor.all(Supervisor::is_sound) => return Err(GuestError::Format),
         FORMAT_PLAIN | FORMAT_PLAIN_SETTINGS => (None, rest),
         _ => postcard::take_from_bytes(rest).map(|(device_configs, rest)| (Some(device_configs), rest))?,
     };
@@ -251,9 +324,10 @@ fn read(description: &[u8]) -> Result<Described, GuestError> {
     }
     let stopped = (!rest.is_empty()).then(|| postcard::from_bytes(rest)).transpose()?;
     Ok(Described {
-        device_configs,
+        device_configs: Supervised::complete(supervised.as_ref(), device_configs),
         description,
         stopped,
+        supervised,
     })
 }
 
@@ -263,6 +337,7 @@ pub struct GuestAssembly {
     fitted: Fitted,
     description: Description,
     stopped: Option<Stopped>,
+    supervised: Option<Supervised>,
 }
 
 impl GuestAssembly {
@@ -302,6 +377,7 @@ impl GuestAssembly {
             device_configs,
             description,
             stopped,
+            supervised,
         } = read(description)?;
         let fitted = Fitted::new(definition, networks, device_configs)?;
         Ok(GuestAssembly {
@@ -309,6 +385,7 @@ impl GuestAssembly {
             fitted,
             description,
             stopped,
+            supervised,
         })
     }
 
@@ -341,6 +418,12 @@ impl GuestAssembly {
         let description = self.description;
         let machine = self.machine.finish(&description.machine)?;
         let at = (description.applied, description.chain);
-        Guest::with(machine, self.fitted, at, description.rest, self.stopped)
+        Guest::with(
+            machine,
+            self.fitted,
+            at,
+            description.rest,
+            (self.stopped, self.supervised),
+        )
     }
 }

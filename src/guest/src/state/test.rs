@@ -5,6 +5,7 @@ mod change;
 mod linux;
 mod seats;
 mod story;
+mod supervision;
 mod time;
 mod web_users;
 

@@ -7,6 +7,7 @@ pub mod files;
 mod guest;
 mod majority;
 mod minority;
+pub mod nic;
 pub mod nodes;
 pub mod readdress;
 pub mod resize;

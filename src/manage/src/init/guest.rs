@@ -61,6 +61,7 @@ impl NewGuest {
             told.insert("ssh_keys".to_owned(), all.into());
         }
         complete_pc(&mut keys);
+        keys.entry("on_power_off").or_insert("start-after-outage".into());
         Ok((keys, unpacked))
     }
 

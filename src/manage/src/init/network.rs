@@ -24,7 +24,7 @@ pub struct NewNetwork {
 
 impl NewNetwork {
     /// The IPv4 addresses among the external ones. The NAT needs one, even if it leads nowhere.
-    pub(super) fn external_ipv4(&self) -> Vec<Ipv4Addr> {
+    pub(crate) fn external_ipv4(&self) -> Vec<Ipv4Addr> {
         let ipv4 = |address: &IpAddr| match address {
             IpAddr::V4(address) => Some(*address),
             IpAddr::V6(_) => None,
@@ -60,7 +60,7 @@ impl NewNetwork {
     }
 
     /// Checks the options against this host's network, and fills in the rest. `nodes`: their addresses.
-    pub(super) fn spec(&self, nodes: &[IpAddr]) -> Result<NetworkSpec, Failure> {
+    pub(crate) fn spec(&self, nodes: &[IpAddr]) -> Result<NetworkSpec, Failure> {
         self.bridge.iter().try_for_each(|bridge| check_bridge(bridge))?;
         if let Some(bridge) = self.bridge.first() {
             return Ok(NetworkSpec {

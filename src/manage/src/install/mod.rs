@@ -20,6 +20,7 @@ pub use quorate_guest::settings::each_path;
 pub use quorate_host::rights::USER;
 pub use resolvers::name_servers;
 pub(crate) use settings::moved_guest;
+pub(crate) use settings::network_keys;
 pub use settings::{MachineSpec, NODE_KEY, NetworkSpec, NewNode, interfaces, node_toml};
 
 use std::fs::{self, File};

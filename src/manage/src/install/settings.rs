@@ -6,15 +6,13 @@ use std::path::{Path, PathBuf};
 
 use ipnetwork::{Ipv4Network, Ipv6Network};
 use quorate_guest::files::unpacked::{is_compressed, plain_name};
-use quorate_guest::settings::each_path;
+use quorate_guest::settings::{each_path, usual_taps};
 use quorate_protocol::log::Operator;
 use quorate_protocol::log::signing::PublicKey;
 use toml::{Table, Value};
 
 use super::{STATE, guest_folder};
 
-/// Longest name of a network interface.
-const INTERFACE_BYTES_MAX: usize = 15;
 /// The secret with a node's own key.
 pub const NODE_KEY: &str = "node.key";
 
@@ -113,34 +111,44 @@ impl MachineSpec {
         if self.store.starts_with(quorate_store::etcd::url::SCHEME) {
             text += "\n[checkpoint]\nsql_blocks = false\n";
         }
-        let _ = writeln!(text, "\n[network]\n{}", self.network_keys(network));
+        let _ = writeln!(
+            text,
+            "\n[network]\n{}",
+            network_keys(network, &self.external, self.prefix, &self.forward)
+        );
         let guest = Table::from_iter([("guest".to_owned(), Value::Table(guest))]);
         text += &guest.to_string();
         (text, files)
     }
+}
 
-    fn network_keys(&self, network: &NetworkSpec) -> String {
-        if let Some(bridge) = &network.bridge {
-            return format!("mode = \"l2\"\nbridge = {}\n", quoted(bridge));
-        }
-        let gateway = Ipv4Addr::from_bits(network.guest.network().to_bits() + 1);
-        let external = self.external.iter().copied().map(IpAddr::V4);
-        let keys = [
-            ("guest", Some(quoted(&network.guest))),
-            ("gateway", Some(quoted(&gateway))),
-            (
-                "external",
-                Some(list(external.chain(network.external_ipv6.iter().copied()))),
-            ),
-            ("prefix", self.prefix.map(|prefix| quoted(&prefix))),
-            ("forward", Some(list(&self.forward))),
-            ("dns", Some(list(&network.dns))),
-            ("mtu", network.mtu.map(|mtu| mtu.to_string())),
-        ];
-        keys.into_iter()
-            .filter_map(|(key, value)| Some(format!("{key} = {}\n", value?)))
-            .collect()
+/// The keys of a `[network]`.
+pub(crate) fn network_keys(
+    network: &NetworkSpec,
+    external: &[Ipv4Addr],
+    prefix: Option<Ipv6Network>,
+    forward: &[String],
+) -> String {
+    if let Some(bridge) = &network.bridge {
+        return format!("mode = \"l2\"\nbridge = {}\n", quoted(bridge));
     }
+    let gateway = Ipv4Addr::from_bits(network.guest.network().to_bits() + 1);
+    let external = external.iter().copied().map(IpAddr::V4);
+    let keys = [
+        ("guest", Some(quoted(&network.guest))),
+        ("gateway", Some(quoted(&gateway))),
+        (
+            "external",
+            Some(list(external.chain(network.external_ipv6.iter().copied()))),
+        ),
+        ("prefix", prefix.map(|prefix| quoted(&prefix))),
+        ("forward", Some(list(forward))),
+        ("dns", Some(list(&network.dns))),
+        ("mtu", network.mtu.map(|mtu| mtu.to_string())),
+    ];
+    keys.into_iter()
+        .filter_map(|(key, value)| Some(format!("{key} = {}\n", value?)))
+        .collect()
 }
 
 /// `[guest]` with the files where the nodes have them; and the files: where they are now, and what they are called there.
@@ -189,16 +197,7 @@ pub(crate) fn moved_guest(machine: &str, guest: &Table) -> (Table, Vec<(PathBuf,
 /// Names of the guest's TAP, and of the one that announces its route.
 #[must_use]
 pub fn interfaces(machine: &str) -> (String, String) {
-    const UP: &str = "-up";
-    let room = INTERFACE_BYTES_MAX - UP.len();
-    let name = if machine.len() <= room {
-        machine.to_owned()
-    } else {
-        let hash = blake3::hash(machine.as_bytes()).to_hex();
-        format!("{}{}", &machine[..machine.floor_char_boundary(room - 4)], &hash[..4])
-    };
-    let announce = format!("{name}{UP}");
-    (name, announce)
+    usual_taps(machine, 0).into()
 }
 
 /// The text of `node.toml`, for the node that `inviter` invited.
@@ -212,8 +211,7 @@ pub(super) fn node_toml_for(cluster: &str, machine: &str, (node, inviter): (&str
     let networks = |table: Table| Some(table.get("network")?.as_array()?.len());
     let mut text = node_toml_with(machine, node, inviter, uplinks);
     for nic in 1..cluster.parse().ok().and_then(networks).unwrap_or(1) {
-        // No machine has a dot in its name.
-        let (tap, announce) = interfaces(&format!("{machine}.{nic}"));
+        let [tap, announce] = usual_taps(machine, nic);
         text = text.replace("\n[tap]", "\n[[tap]]")
             + &format!("\n[[tap]]\nname = {}\nannounce = {}\n", quoted(&tap), quoted(&announce));
     }

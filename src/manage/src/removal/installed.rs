@@ -6,11 +6,11 @@ use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use quorate_guest::settings::{Config, Store, Witness};
+use quorate_guest::settings::{Config, Store, Witness, usual_taps};
 use quorate_node::admin::Client;
 use quorate_root::tap;
 
-use crate::install::{SETTINGS, STATE, UNFINISHED, at, guest_folder, interfaces, remove_leftovers};
+use crate::install::{SETTINGS, STATE, UNFINISHED, at, guest_folder, remove_leftovers};
 use crate::report::note;
 use crate::services::has_systemd;
 use crate::{Exit, Failure};
@@ -203,14 +203,15 @@ impl Installed {
         match &self.config {
             Ok(config) => tap::remove(config)?,
             Err(_) if self.directory.join(Witness::FILE).exists() => {}
-            Err(_) => {
-                let further = (1..NICS_MAX).map(|nic| format!("{}.{nic}", self.machine));
-                let mut usual = further
-                    .chain([self.machine.clone()])
-                    .flat_map(|it| <[String; 2]>::from(interfaces(&it)));
-                usual.try_for_each(|name| tap::remove_one(&name))?;
-            }
+            Err(_) => usual_taps(&self.machine, 0)
+                .iter()
+                .try_for_each(|name| tap::remove_one(name))?,
         }
+        // Also those of a NIC that was only proposed, or has been removed.
+        let further = (1..NICS_MAX).flat_map(|nic| usual_taps(&self.machine, nic));
+        further
+            .filter(|name| tap::exists(name))
+            .try_for_each(|name| tap::remove_one(&name))?;
         for path in self.paths() {
             // Only root can have made such a link, to give the machine a larger disk.
             if path.parent() == Some(Path::new(STATE))

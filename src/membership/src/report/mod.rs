@@ -4,12 +4,14 @@
 //! default, so a later version may add fields.
 
 mod blocked;
+mod guest;
 mod member;
 mod node;
 
 use serde::{Deserialize, Serialize};
 
 pub use blocked::Blocked;
+pub use guest::{GuestTrouble, OffBy, Replay};
 pub use member::{Listener, MemberReport, MemberState, Obstacle, Path, Trouble};
 pub use node::{NodeReport, NodeState};
 

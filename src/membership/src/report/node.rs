@@ -6,6 +6,7 @@ use std::fmt;
 use quorate_protocol::replica::{Readiness, Room};
 use serde::{Deserialize, Serialize};
 
+use super::{GuestTrouble, Replay};
 use crate::health::{Disk, NodeVitals};
 
 /// What a node says of itself, and of the other nodes.
@@ -28,6 +29,12 @@ pub struct NodeReport {
     pub room: Option<Room>,
     /// For each snapshot, its time according to the log and its real time, in nanoseconds. Only other nodes get them.
     pub snapshots: Vec<(u64, u64)>,
+    /// What is wrong with the guest, if the node follows the log.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub guest: Vec<GuestTrouble>,
+    /// Why it does not follow the log yet.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replay: Option<Replay>,
 }
 
 impl NodeReport {

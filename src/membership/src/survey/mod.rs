@@ -17,7 +17,7 @@ mod test;
 use std::collections::BTreeMap;
 
 use crate::health::HostHealth;
-use crate::report::{HostReport, MemberReport, MemberState, NodeState, Trouble};
+use crate::report::{GuestTrouble, HostReport, MemberReport, MemberState, NodeState, Trouble};
 use crate::tolerance::{Standing, Tolerance, tolerance};
 
 pub use members::BEHIND_ENTRIES;
@@ -38,6 +38,8 @@ pub struct Survey {
     pub nodes: BTreeMap<String, NodeState>,
     /// What each host contributes.
     pub standings: Vec<Standing>,
+    /// What is wrong with the guest. It is empty while no node follows the log.
+    pub guest: Vec<GuestTrouble>,
     /// The verdict.
     pub tolerance: Tolerance,
 }
@@ -52,8 +54,13 @@ impl Survey {
         for standing in &mut standings {
             standing.blocked = paths::blocked_from(&standing.name, (&reports, &health), &nodes);
         }
+        let (mut tolerance, guest) = (tolerance(store, &standings), nodes::guest(&reports, &nodes));
+        for trouble in guest.iter().filter(|it| matches!(it, GuestTrouble::ServiceDown { .. })) {
+            tolerance.summary = format!("{trouble}; {}", tolerance.summary);
+        }
         Survey {
-            tolerance: tolerance(store, &standings),
+            tolerance,
+            guest,
             store,
             reports,
             health,
@@ -111,6 +118,24 @@ impl Survey {
     #[must_use]
     pub fn has_archive(&self) -> bool {
         self.standings.iter().any(|host| host.archive == Some(Ok(())))
+    }
+
+    /// Whether the check of the guest's service fails.
+    #[must_use]
+    pub fn is_service_down(&self) -> bool {
+        self.guest
+            .iter()
+            .any(|it| matches!(it, GuestTrouble::ServiceDown { .. }))
+    }
+
+    /// Whether a node replays the log, and all other parts of the hosts work.
+    #[must_use]
+    pub fn waits_only_for_replays(&self) -> bool {
+        let works = |host: &Standing| {
+            let node = host.node.as_ref().filter(|_| !host.replays);
+            host.vote.iter().chain(&host.archive).chain(node).all(Result::is_ok)
+        };
+        self.standings.iter().any(|host| host.replays) && self.standings.iter().all(works)
     }
 
     /// The paths between running services that are not proved.

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::health::HostHealth;
-use crate::report::{HostReport, NodeState};
+use crate::report::{GuestTrouble, HostReport, NodeState, Replay};
 use crate::tolerance::Standing;
 
 /// What the node on the host `by` says `of` a node.
@@ -68,6 +68,21 @@ pub(super) fn states(reports: &[HostReport]) -> BTreeMap<String, NodeState> {
     names.into_iter().map(|name| (name.clone(), state(name))).collect()
 }
 
+/// By the node that has come furthest.
+pub(super) fn guest(reports: &[HostReport], states: &BTreeMap<String, NodeState>) -> Vec<GuestTrouble> {
+    let following = reports
+        .iter()
+        .filter(|it| states.get(&it.host).is_some_and(|state| state.follows()));
+    let newest = following
+        .filter_map(|it| it.node.as_ref())
+        .max_by_key(|node| node.applied);
+    newest.map(|node| node.guest.clone()).unwrap_or_default()
+}
+
+fn replay(reports: &[HostReport], host: &str) -> Option<Replay> {
+    reports.iter().find(|report| report.host == host)?.node.as_ref()?.replay
+}
+
 /// Gives the `standings` the nodes with these `states`, and adds the hosts without a member.
 pub(super) fn add(
     standings: &mut Vec<Standing>,
@@ -94,6 +109,12 @@ pub(super) fn add(
         let in_vitals = measured(&host.name).and_then(HostHealth::node);
         host.node = match states.get(&host.name) {
             Some(NodeState::Ready) => Some(Ok(())),
+            Some(NodeState::CatchingUp | NodeState::Unlisted | NodeState::Unconfirmed)
+                if let Some(replay) = replay(reports, &host.name) =>
+            {
+                host.replays = true;
+                Some(Err(format!("its node is {replay}")))
+            }
             Some(state) => Some(Err(format!("its node is {state}"))),
             None if is_any_ready => None,
             None if is_any_heard => in_vitals.or(has_node.then(|| Err("its node is lost".to_owned()))),

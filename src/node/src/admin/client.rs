@@ -143,6 +143,13 @@ impl Client {
         self.ask(&AnyRequest::Press { button, order })
     }
 
+    /// Lets the guest's agent trim its file systems; `order`: the same, signed, if there are operators.
+    #[doc(hidden)]
+    pub fn trim(mut self, order: Option<Order>) -> Result<(), AdminError> {
+        let order = order.map(Box::new);
+        self.ask(&AnyRequest::Trim { order })
+    }
+
     /// Changes the guest's size. `order`: the same, signed by an operator, if there are any.
     ///
     /// # Errors

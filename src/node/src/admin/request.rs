@@ -118,6 +118,8 @@ successor! {
     enum AnyRequest {
         /// See [`AdminBackend::checkpoint`](super::AdminBackend::checkpoint).
         Checkpoint { always: bool },
+        /// Let the guest's agent trim its file systems: answered by `null`. The status shows when that is done.
+        Trim { order: Option<Box<Order>> },
         /// Ask all nodes for a round of a drill: answered by [`Consent`](super::drill::Consent).
         Drill { drill: u64, number: u32, node: Option<String> },
     }

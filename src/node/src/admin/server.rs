@@ -165,6 +165,11 @@ async fn answer<B: AdminBackend>(stream: UnixStream, backend: &B) -> io::Result<
             let payload = order.map_or(Payload::Button(button), Payload::Order);
             reply(stream.get_mut(), backend.offer(payload).await).await
         }
+        AnyRequest::Trim { order } => {
+            let (port, bytes) = (machine::AGENT_PORT, quorate_guest::state::TRIM.to_vec());
+            let payload = order.map_or(Payload::Serial { port, bytes }, Payload::Order);
+            reply(stream.get_mut(), backend.offer(payload).await).await
+        }
         AnyRequest::Resize { size, order } => {
             let payload = order.map_or(Payload::Resize(size), Payload::Order);
             reply(stream.get_mut(), backend.offer(payload).await).await

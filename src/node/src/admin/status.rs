@@ -166,6 +166,10 @@ successor! {
         pub waits: Option<String>,
         /// At which clients reach the guest.
         pub addresses: Vec<std::net::IpAddr>,
+        /// `None`: the node is not at the log's end.
+        pub guest: Option<quorate_guest::state::GuestView>,
+        /// How far it has come on its way there.
+        pub replay: Option<quorate_membership::report::Replay>,
     }
 }
 
@@ -198,6 +202,8 @@ impl WholeStatus {
             usage: part(&answer["usage"]),
             waits: part(&answer["waits"]),
             addresses: part(&answer["addresses"]).unwrap_or_default(),
+            guest: part(&answer["guest"]),
+            replay: part(&answer["replay"]),
             ..released
         })
     }

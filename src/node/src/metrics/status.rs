@@ -103,12 +103,22 @@ impl Collected {
             "Whether the virtual machine failed for a reason outside the guest",
             status.stopped.is_some(),
         )?;
+        self.guest(to)?;
         self.disks(to)?;
         counter(
             to,
             "instructions",
             "Instructions that the guest has executed",
             status.executed,
+        )
+    }
+
+    fn guest(&self, to: &mut DescriptorEncoder) -> fmt::Result {
+        flag(
+            to,
+            "guest_off",
+            "Whether the guest is off",
+            self.0.activity == "stopped",
         )
     }
 

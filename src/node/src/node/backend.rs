@@ -22,7 +22,6 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{sleep, timeout};
 use tracing::{error, info, warn};
 
-use super::crash::CrashWatch;
 use super::overview::{peers, whole_status};
 use super::{Node, NodeError, Stop, flows, web};
 use crate::admin::drill::{Consent, DrillRequest};
@@ -263,7 +262,6 @@ pub(super) struct Admin {
     console: Arc<Feed>,
     config: Config,
     pub(super) started: Instant,
-    pub(super) crashes: CrashWatch,
     pub(super) stopped: Option<Stopped>,
     pub(super) backups: super::backups::Backups,
     /// When an input that does not count was last reported.
@@ -320,7 +318,6 @@ impl Admin {
             console,
             config: config.clone(),
             started: Instant::now(),
-            crashes: CrashWatch::default(),
             stopped: None,
             backups: super::backups::Backups::of(config),
             ignored_at: None,
@@ -380,12 +377,6 @@ impl Admin {
     /// The guest wrote to its serial ports.
     pub(super) fn serial(&mut self, written: &[machine::SerialOut]) {
         for out in written.iter().filter(|out| out.port == CONSOLE_PORT) {
-            if self.crashes.take_in(&out.bytes) {
-                warn!(
-                    console = self.crashes.crash(),
-                    "the guest has crashed; `quorate reset` starts it again"
-                );
-            }
             self.console.publish(out.bytes.clone());
         }
     }

@@ -8,6 +8,8 @@ use quorate_protocol::log::{APPENDS_MAX, Entry, Index, Log, NodeId, Term};
 use quorate_protocol::replica::cluster_state::AuditAction;
 use quorate_protocol::replica::{self, Activity, Mono, Readiness, Role};
 
+use tracing::warn;
+
 use super::Node;
 use super::executor::Report;
 
@@ -172,44 +174,36 @@ impl<L: Log> Node<L> {
 
     /// Call this before the statistics get the `report`.
     pub(super) fn note_guest(&mut self, report: &Report) {
-        let (index, had_crashed) = (report.applied.index, self.admin.crashes.crash().is_some());
+        let index = report.applied.index;
         self.admin.serial(&report.serial);
-        let failure = report
-            .stopped
-            .as_ref()
-            .filter(|it| it.index == index)
-            .map(|it| &*it.why);
-        let panic = self
-            .admin
-            .crashes
-            .crash()
-            .filter(|_| !had_crashed)
-            .or(failure)
-            .map(|why| Event::GuestPanic { why: why.into() });
-        let start = self
-            .executor
-            .meter
-            .get()
-            .start
-            .take_if(|it| it.0 <= index)
-            .map(|it| it.1);
-        if start.is_some() {
-            self.admin.crashes = Default::default();
+        let failure = report.stopped.as_ref().filter(|it| it.index == index);
+        let mut events = Vec::from_iter(failure.map(|it| Event::GuestPanic { why: (&it.why).into() }));
+        let mut measured = self.executor.meter.get();
+        for (_, event) in measured.events.extract_if(.., |it| it.0 <= index) {
+            match &event {
+                Event::GuestPanic { why } => {
+                    warn!(console = %why, "the guest has crashed; `quorate reset` starts it again")
+                }
+                Event::GuestRestart { why } => warn!("starting the guest anew: {why}"),
+                _ => {}
+            }
+            events.push(event);
         }
-        if self
+        drop(measured);
+        let stops = report.applied.activity == Activity::Stopped
+            && self.statistics.activity.is_some_and(|it| it != Activity::Stopped);
+        let is_own = self
             .events
             .authored
-            .is_some_and(|(first, last)| (first..=last).contains(&index))
+            .is_some_and(|(first, last)| (first..=last).contains(&index));
+        for event in events
+            .into_iter()
+            .chain(stops.then_some(Event::GuestOff))
+            .filter(|_| is_own)
         {
-            if let Some(panic) = panic {
-                self.events.has_noted_panic = false;
-                self.events.has_noted_panic = self.events.of_guest(panic);
-            }
-            let stops = report.applied.activity == Activity::Stopped
-                && self.statistics.activity.is_some_and(|it| it != Activity::Stopped);
-            for event in start.into_iter().chain(stops.then_some(Event::GuestOff)) {
-                self.events.of_guest(event);
-            }
+            let is_panic = matches!(event, Event::GuestPanic { .. });
+            self.events.has_noted_panic &= !is_panic;
+            self.events.has_noted_panic |= self.events.of_guest(event) && is_panic;
         }
     }
 

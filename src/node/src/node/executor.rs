@@ -363,7 +363,7 @@ impl Work {
         let had_timed_out = self.warm.guest.machine().has_watchdog_timed_out();
         let before = usage::Counts::of(self.warm.guest.machine());
         let outcome = self.execute(entry, received);
-        self.meter.add(entry, &outcome, &before, self.warm.guest.machine());
+        self.meter.add(entry, &outcome, &before, &self.warm.guest);
         self.vote_late(start.elapsed()); // it is a part of the guest's speed, by which the nodes keep in step
         let ran_ns = u64::try_from(start.elapsed().as_nanos()).unwrap_or(u64::MAX);
         let yielded = yielded || yields.now();

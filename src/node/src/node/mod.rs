@@ -42,6 +42,7 @@ mod process;
 mod reach;
 mod readiness;
 mod refused;
+mod replay;
 mod report;
 mod room;
 pub mod scheduling;
@@ -146,6 +147,7 @@ struct Node<L> {
     members: members::Members,
     moving: moving::Moving,
     reporting: report::Reporting,
+    replaying: replay::Replaying,
     statistics: statistics::Statistics,
     /// `None`: no checkpoints.
     uploader: Option<Uploader>,
@@ -484,6 +486,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         self.look_at_repairs();
         self.look_at_log();
         self.look_at_networks();
+        self.look_at_replay();
         self.look_at_report();
         self.look_at_events();
         self.look_at_move();

@@ -28,7 +28,7 @@ pub(super) fn whole_status<L: Log>(node: &Node<L>) -> WholeStatus {
         .flat_map(|wire| wire.ingress().addresses())
         .map(Into::into);
     let reports = node.reports();
-    let own = status(node, &reports);
+    let (own, guest) = (status(node, &reports), node.guest_view());
     let mut whole = WholeStatus {
         paths: node.paths(),
         hosts: HostCondition::of_all(&node.hosts.health, &reports),
@@ -36,6 +36,8 @@ pub(super) fn whole_status<L: Log>(node: &Node<L>) -> WholeStatus {
         reports,
         usage: Some(node.executor.meter.get().usage),
         addresses: external.chain(bridged).take(ADDRESSES_MAX).collect(),
+        guest,
+        replay: node.replaying.get(),
         ..own
     };
     whole.store_members = whole.survey().as_ref().map_or(Vec::new(), MemberStatus::all_of);
@@ -54,6 +56,7 @@ fn status<L: Log>(node: &Node<L>, reports: &[HostReport]) -> WholeStatus {
     };
     let operators = node.replica.cluster_state().operators().in_force().iter();
     let lag_ns = statistics.committed_time.0.saturating_sub(statistics.time.0);
+    let crash = node.executor.meter.get().crashes.crash().map(str::to_owned);
     WholeStatus {
         machine: config.cluster.machine.clone(),
         node: config.node.clone(),
@@ -72,7 +75,7 @@ fn status<L: Log>(node: &Node<L>, reports: &[HostReport]) -> WholeStatus {
         clock_offset_ms: statistics.clock_offset_ms(),
         lag_ms: lag_ns / 1_000_000,
         activity: activity(statistics.activity).into(),
-        crash: node.admin.crashes.crash().map(str::to_owned),
+        crash,
         stopped: node
             .admin
             .stopped

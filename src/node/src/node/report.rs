@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use quorate_guest::settings::Config;
+use quorate_guest::settings::{CatchUp, Config};
+use quorate_guest::state::GuestView;
 use quorate_host::clock;
 use quorate_membership::health::{NodeVitals, host_id};
 use quorate_membership::report::{HostReport, NodeReport, NodeState, add_node};
@@ -137,7 +138,34 @@ impl<L: Log> Node<L> {
             disk: measured.map(|vitals| vitals.disk).unwrap_or_default(),
             room: self.reporting.room,
             snapshots: Vec::new(),
+            guest: self.guest_view().map_or(Vec::new(), |view| view.troubles),
+            replay: self.replaying.get(),
         }
+    }
+
+    /// `None`: the node is not at the log's end, so its guest is of the past.
+    pub(super) fn guest_view(&self) -> Option<GuestView> {
+        let view = self
+            .executor
+            .meter
+            .get()
+            .view
+            .clone()
+            .filter(|_| self.is_at_the_end())?;
+        // The log does not say how much time a fast clock still owes.
+        let is_fast = self.admin.config().cluster.guest.supervision.catch_up == CatchUp::Fast;
+        let host_ahead_ms = self
+            .own_health()
+            .and_then(|it| it.vitals.as_ref())
+            .map_or(0, |it| it.clock_ahead_ms);
+        let logged_ms = self.replica.cluster_state().ahead_ns() / 1_000_000;
+        let behind_ms = self
+            .statistics
+            .clock_offset_ms()
+            .filter(|_| is_fast)
+            .map(i64::saturating_neg);
+        let owed_ms = behind_ms.map_or(0, |ms| ms.saturating_sub(host_ahead_ms).saturating_sub(logged_ms));
+        Some(view.with_clock_judged(owed_ms.max(0)))
     }
 
     fn unlinked(&self) -> Vec<NodeId> {

@@ -4,10 +4,11 @@
 
 use std::path::{Path, PathBuf};
 use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
 
 use quorate_guest::files::fetched;
 use quorate_guest::files::stored::GuestFile;
-use quorate_guest::settings::{Cluster, ClusterNode, Config, ConfigError, Files, SharedSettings};
+use quorate_guest::settings::{Cluster, ClusterNode, Config, ConfigError, Files, SharedSettings, Tap};
 use quorate_guest::state::{DeviceConfig, Guest, GuestError};
 use quorate_protocol::log::{Entry, Finding, Index, Log, Payload, Proposal, Step};
 use quorate_protocol::replica::Activity;
@@ -19,6 +20,9 @@ use super::scheduling::yield_to_others;
 use super::setup::NodeSetup;
 use super::{Node, NodeError, Stop, check_hooks};
 use crate::admin::{Refusal, Service, SettingsStatus};
+
+/// `quorate lan` looks every second.
+const TAPS_WITHIN: Duration = Duration::from_secs(10);
 
 /// What the node runs with.
 #[derive(Clone)]
@@ -125,6 +129,7 @@ impl Present {
             return Err(misfit("node.toml names another node or state_dir than the running node has").into());
         }
         if !config.cluster.node(config.me).removed {
+            wait_for_new_taps(before, &config)?;
             check_host(before, &config, &self.genesis)?;
         }
         let setup = NodeSetup::open(config, &[&self.setup]).await?;
@@ -182,6 +187,37 @@ fn check_successor(before: &Cluster, after: &Cluster, proposal: &Proposal) -> Re
         () if after.revision.is_none() => Err(misfit("the settings lack [revision]")),
         () => Ok(()),
     }
+}
+
+/// Lets `quorate lan` make the TAPs of NICs that node.toml does not name, and put them into their bridges, before the cutover.
+fn wait_for_new_taps(before: &Config, config: &Config) -> Result<(), NodeError> {
+    let new = || config.usual_further_taps().filter(|tap| !before.taps.contains(tap));
+    let index = |name: &String| nix::net::if_::if_nametoindex(name.as_str()).ok();
+    if let Some(bridge) = new()
+        .filter_map(|tap| tap.bridge.as_ref())
+        .find(|it| index(it).is_none())
+    {
+        return Err(misfit(&format!("this host has no bridge {bridge}")).into());
+    }
+    let is_made = |tap: &Tap| {
+        let has_joined = tap.bridge.is_none() || crate::lan::bridge_of(&tap.name) == tap.bridge;
+        has_joined && tap.announce.iter().chain([&tap.name]).all(|name| index(name).is_some())
+    };
+    if new().all(is_made) {
+        return Ok(());
+    }
+    let io = |error| NodeError::Io {
+        what: "ask for the TAPs of a new NIC".to_owned(),
+        error,
+    };
+    before.ask_for_taps(Some(&config.shared)).map_err(io)?;
+    let begun = Instant::now();
+    while !new().all(is_made) && begun.elapsed() < TAPS_WITHIN {
+        std::thread::sleep(TAPS_WITHIN / 100);
+    }
+    before.ask_for_taps(None).map_err(io)?;
+    let fault = || misfit("quorate-lan@.service has not made the TAPs of the new NIC: restart it").into();
+    new().all(is_made).then_some(()).ok_or_else(fault)
 }
 
 /// Checks what the node will open.

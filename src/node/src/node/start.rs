@@ -459,10 +459,9 @@ async fn open(
     stopped: watch::Receiver<()>,
     line: &Line,
 ) -> Result<Node<AnyLog>, NodeError> {
-    let (genesis, incarnation) = (&begun.genesis, begun.incarnation);
+    let (genesis, incarnation, gate, sent) = (&begun.genesis, begun.incarnation, gate(config), Arc::<Sent>::default());
     let known = refused::watch(hosts(config)).map_err(io_error("start the thread that looks for addresses".into()))?;
     let (capture, edges) = open_edges(config, taps, &known, &warm.guest)?;
-    let (gate, sent) = (gate(config), Arc::new(Sent::default()));
     let statistics = Statistics::after(&start.end, warm.guest.time());
     let viewers = Viewers::start(config, warm.guest.cluster_state()).await?;
     let device_config = warm.guest.device_config().map(DeviceConfig::encode);
@@ -475,7 +474,6 @@ async fn open(
     let metrics = listen_for_metrics(config, &statistics).await?;
     let admin = backend::Admin::start(config, capture, viewers.seats(), device_config, metrics, stopped)?;
     let replica = replica(config, (incarnation, begun.keys), &start, begun.reached)?;
-    let responder = Beside::start(config.clone()).map_err(io_error("start the responder's thread".into()))?;
     let (log, logged) = (Arc::new(begun.log), replica.cluster_state().settings_entry());
     Ok(Node {
         me: config.me,
@@ -512,12 +510,13 @@ async fn open(
         actions: Vec::new(),
         commit_notices: super::commit_notices::CommitNotices::new(config),
         known,
-        _responder: responder,
+        _responder: Beside::start(config.clone()).map_err(io_error("start the responder's thread".into()))?,
         viewers,
         upgrade: Upgrade::new(line.clone()),
         settings_change,
         history: Default::default(),
         events: Default::default(),
+        replaying: Default::default(),
         guest_input_at: std::time::Instant::now(),
         look_due: Default::default(),
     })
@@ -532,6 +531,9 @@ fn replica(
     let mut replica = Replica::new(config.replica(incarnation, random_seed()?, keys), start)
         .with_budget(config.cluster.checkpoint.budget());
     replica.note_clocks(&[], Default::default());
+    if config.cluster.guest.supervision.catch_up == quorate_guest::settings::CatchUp::Fast {
+        replica.catch_up_fast();
+    }
     Ok(match reached {
         Some(reached) => replica.having_run(reached.index, reached.chain),
         None => replica,

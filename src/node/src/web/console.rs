@@ -122,6 +122,7 @@ fn overview(status: &WholeStatus, rights: Rights) -> serde_json::Value {
         age_ms: it.age_ms.filter(|_| rights.ages),
         ..it
     });
+    let troubles = status.guest.iter().flat_map(|guest| &guest.troubles);
     json!({
         "machine": status.machine,
         "state": NodeState::from(status.readiness),
@@ -135,6 +136,9 @@ fn overview(status: &WholeStatus, rights: Rights) -> serde_json::Value {
         "store_members": status.store_members,
         "tolerance": status.survey().map(|survey| survey.tolerance),
         "addresses": status.addresses,
+        "troubles": Vec::from_iter(troubles.map(|it| json!({ "trouble": it, "text": it.to_string() }))),
+        "agent": status.guest.as_ref().map(|guest| &guest.agent),
+        "replay": status.replay.map(|it| it.to_string()),
         "checkpoint": checkpoint,
         "backup": status.backup.filter(|_| rights.ages),
         "nodes": status.nodes,

@@ -149,7 +149,13 @@ impl Replica {
         );
         self.role_state = RoleState::Sequencer(Box::new(SequencerState {
             reign,
-            sequencer: Sequencer::new(me, cluster_state, until, self.now, self.settings.votes_urgent),
+            sequencer: Sequencer::new(
+                me,
+                cluster_state,
+                (until, self.catch_up),
+                self.now,
+                self.settings.votes_urgent,
+            ),
             behind_since: None,
             alone_since: None,
             backlog: Backlog::default(),

@@ -6,19 +6,18 @@
 //!
 //! After a standstill of the log, the guest must not make up for all the lost time at once: all its retransmission timers
 //! would fire before a reply can arrive. So the time by which the log's end lags by more than an entry is **owed**, and the
-//! clock runs faster until it is made up. So the guest needs no NTP client that steps its clock. Only a pause that would take
-//! too long to make up for stays one that the guest does not see. A guest that needs real time then asks the gateway, which
-//! gets it from [`AgreedClock::ahead_ns`].
+//! clock runs faster until it is made up. A longer pause is **given up**: the guest's timers do not see it, and its wall clock
+//! is put right by [`AgreedClock::ahead_ns`].
 //!
-//! Invariants: the clock never goes backwards; it is never further ahead of the log's end than allowed; it runs at most
-//! twice as fast as real time, apart from [`LEAN_DIVISOR`].
+//! Invariants: the clock never goes backwards; it is never further ahead of the log's end than allowed; it runs at most 1.1
+//! times as fast as real time, or with [`Pace::Fast`] twice as fast, apart from [`LEAN_DIVISOR`].
 
 use crate::log::AgreedTime;
 
 use super::Now;
 use super::grants::STEP_NS_MAX;
 
-/// The longest pause that is made up for, in nanoseconds: an outage of the database, or a restart of all hosts.
+/// The longest pause that is ever made up for, in nanoseconds: an outage of the database, or a restart of all hosts.
 pub const OWED_NS_MAX: u64 = 600_000_000_000;
 
 /// The pause of a takeover, up to so many nanoseconds, is paid back by running faster by one part in [`PAY_DIVISOR`]:
@@ -31,9 +30,24 @@ const PAY_DIVISOR: u64 = 10;
 /// for the host's own. A guest without one gains 17 s a day.
 const LEAN_DIVISOR: u64 = 5_000;
 
+/// With [`Pace::Gentle`], the clock leans only towards a wall clock that is so near. Otherwise a guest whose clock has been set would
+/// gain for months.
+const LEANS_WITHIN_NS: u64 = 1_000_000_000;
+
+/// How pauses are made up for.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Pace {
+    /// Up to [`SHORT_PAUSE_NS`]. A server that times its clients out allows for a tenth.
+    #[default]
+    Gentle,
+    /// Up to [`OWED_NS_MAX`], for a guest that cannot set its clock.
+    Fast,
+}
+
 /// The clock.
 #[derive(Debug, Clone)]
 pub struct AgreedClock {
+    pace: Pace,
     reads: AgreedTime,
     /// So much more it would read, had the log not stood still.
     owed_ns: u64,
@@ -45,12 +59,13 @@ pub struct AgreedClock {
 impl AgreedClock {
     /// A clock for a term that starts now. The log ends at `end`, and according to the log, real time is `ahead_ns` ahead.
     #[must_use]
-    pub fn new(end: AgreedTime, ahead_ns: i64, now: Now) -> AgreedClock {
+    pub fn new(pace: Pace, end: AgreedTime, ahead_ns: i64, now: Now) -> AgreedClock {
         // An idle guest's last entry may have ended in the future.
         let earliest = end.0.saturating_sub(STEP_NS_MAX);
         let agreed = (i128::from(now.wall) - i128::from(ahead_ns)).max(i128::from(earliest));
         let agreed = u64::try_from(agreed).unwrap_or(u64::MAX);
         let mut clock = AgreedClock {
+            pace,
             reads: AgreedTime(agreed.min(end.0)),
             owed_ns: 0,
             is_given_up: false,
@@ -68,6 +83,10 @@ impl AgreedClock {
 
     fn owe(&mut self, more_ns: u64) {
         let owed_ns = self.owed_ns.saturating_add(more_ns);
+        if self.pace == Pace::Gentle {
+            self.owed_ns = if owed_ns > SHORT_PAUSE_NS { 0 } else { owed_ns };
+            return;
+        }
         self.is_given_up = owed_ns
             > if self.is_given_up {
                 SHORT_PAUSE_NS / 2
@@ -85,8 +104,12 @@ impl AgreedClock {
         let paid = self.owed_ns.min(passed / PAY_DIVISOR).max(beyond);
         self.owed_ns -= paid;
         let run = self.reads.0.saturating_add(passed).saturating_add(paid);
-        let lean = passed / LEAN_DIVISOR;
         let right = now.wall.saturating_sub(self.owed_ns);
+        let lean = match self.pace {
+            Pace::Gentle if run.abs_diff(right) > LEANS_WITHIN_NS => 0,
+            Pace::Gentle => (passed / LEAN_DIVISOR).min(passed / PAY_DIVISOR - paid),
+            Pace::Fast => passed / LEAN_DIVISOR,
+        };
         let leaned = right.clamp(run.saturating_sub(lean), run.saturating_add(lean));
         let reads = leaned.min(end.0.saturating_add(step_ns_max)).max(self.reads.0);
         self.owe(leaned.saturating_sub(reads));
@@ -130,9 +153,9 @@ mod tests {
     }
 
     impl Run {
-        fn new(behind_ns: u64) -> Run {
-            let end = AgreedTime(1_000 * S - behind_ns);
-            let clock = AgreedClock::new(end, 0, now(0, 1_000 * S));
+        fn new(pace: Pace) -> Run {
+            let end = AgreedTime(1_000 * S);
+            let clock = AgreedClock::new(pace, end, 0, now(0, 1_000 * S));
             Run { clock, end, at: 0 }
         }
 
@@ -164,7 +187,7 @@ mod tests {
             (10_000, 0, 0, 9_900, 0),
         ];
         for (end, ahead, wall, reads, owed) in table {
-            let clock = AgreedClock::new(AgreedTime(end * MS), ahead * MS as i64, now(7, wall * MS));
+            let clock = AgreedClock::new(Pace::Fast, AgreedTime(end * MS), ahead * MS as i64, now(7, wall * MS));
             let read = (clock.reads.0 / MS, clock.owed_ns / MS);
             assert_eq!(read, (reads, owed), "{end} {ahead} {wall}");
         }
@@ -172,7 +195,7 @@ mod tests {
 
     #[test]
     fn a_pause_is_made_up_for_without_haste() {
-        let mut run = Run::new(0);
+        let mut run = Run::new(Pace::Gentle);
         assert_eq!(run.entry(3 * S), STEP_NS_MAX);
         assert_eq!(run.clock.ahead_ns(), 0, "it will be right again");
         assert_eq!(run.entry(MS), MS + MS / 10);
@@ -183,8 +206,18 @@ mod tests {
     }
 
     #[test]
+    fn a_longer_pause_leaves_the_timers_at_their_pace_and_is_told() {
+        let mut run = Run::new(Pace::Gentle);
+        assert_eq!(run.entry(40 * S), STEP_NS_MAX);
+        for _ in 0..6_000 {
+            assert_eq!(run.entry(10 * MS), 10 * MS);
+            assert_eq!(run.clock.ahead_ns(), (40 * S - STEP_NS_MAX) as i64);
+        }
+    }
+
+    #[test]
     fn three_minutes_are_made_up_for_within_five() {
-        let mut run = Run::new(0);
+        let mut run = Run::new(Pace::Fast);
         assert_eq!(run.entry(180 * S), STEP_NS_MAX);
         for _ in 0..24_000 {
             assert!(run.entry(10 * MS) <= 20 * MS + 10);
@@ -195,7 +228,7 @@ mod tests {
 
     #[test]
     fn a_long_outage_is_a_pause_that_the_guest_does_not_see() {
-        let mut run = Run::new(0);
+        let mut run = Run::new(Pace::Fast);
         assert_eq!(run.entry(3_600 * S), STEP_NS_MAX);
         let ahead_ns = run.clock.ahead_ns();
         assert_eq!(ahead_ns, (3_600 * S - STEP_NS_MAX - SHORT_PAUSE_NS) as i64);
@@ -211,21 +244,27 @@ mod tests {
     fn it_leans_200_ppm_towards_the_wall_clock() {
         let end = AgreedTime(100 * S);
         for (wall, reads) in [(200 * S, 100 * S + 50_010_000), (0, 100 * S + 49_990_000)] {
-            let mut clock = AgreedClock::new(end, 0, now(0, end.0));
+            let mut clock = AgreedClock::new(Pace::Fast, end, 0, now(0, end.0));
             assert_eq!(clock.read(now(50 * MS, wall), end, S), AgreedTime(reads));
         }
     }
 
     proptest! {
         #[test]
-        fn never_backwards_nor_in_haste(steps in prop::collection::vec((any::<u32>(), any::<u64>(), any::<bool>()), 1..50)) {
+        fn never_backwards_nor_in_haste(
+            pace in prop_oneof![Just(Pace::Gentle), Just(Pace::Fast)],
+            steps in prop::collection::vec((any::<u32>(), any::<u64>(), any::<bool>()), 1..50),
+        ) {
             let mut end = AgreedTime(1_700_000_000 * S);
-            let mut clock = AgreedClock::new(end, 0, now(0, end.0));
+            let mut clock = AgreedClock::new(pace, end, 0, now(0, end.0));
             let (mut mono, mut last) = (0, end);
             for (passed, wall, appended) in steps {
                 mono += u64::from(passed);
                 let reads = clock.read(now(mono, wall), end, STEP_NS_MAX);
-                let most = 2 * u64::from(passed) + u64::from(passed) / LEAN_DIVISOR;
+                let most = match pace {
+                    Pace::Gentle => u64::from(passed) * 11 / 10,
+                    Pace::Fast => 2 * u64::from(passed) + u64::from(passed) / LEAN_DIVISOR,
+                };
                 prop_assert!(reads >= last && reads.0 - last.0 <= most && reads.0 <= end.0 + STEP_NS_MAX);
                 last = reads;
                 if appended {

@@ -13,6 +13,11 @@ impl Replica {
         self.peers.fitnesses = fitnesses;
     }
 
+    /// In its next terms, the guest's timers run up to twice as fast after a pause.
+    pub fn catch_up_fast(&mut self) {
+        self.catch_up = super::clock::Pace::Fast;
+    }
+
     pub(super) fn lease_ns(&self) -> u64 {
         context!(self).lease_ns()
     }

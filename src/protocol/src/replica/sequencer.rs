@@ -3,7 +3,7 @@
 
 use crate::log::{AgreedTime, Entry, Grant, INPUTS_MAX, Index, Input, NodeId, Offer, OfferSignature, Payload, Term};
 
-use super::clock::AgreedClock;
+use super::clock::{AgreedClock, Pace};
 use super::grants::{self, Purpose};
 use super::pipeline::Pipeline;
 use super::queue::Queue;
@@ -119,10 +119,16 @@ pub struct Sequencer {
 impl Sequencer {
     /// After the barrier is committed: `cluster_state` and `end` are those of the barrier.
     #[must_use]
-    pub fn new(me: NodeId, cluster_state: &ClusterState, end: AgreedTime, now: Now, votes_urgent: bool) -> Sequencer {
+    pub fn new(
+        me: NodeId,
+        cluster_state: &ClusterState,
+        (end, pace): (AgreedTime, Pace),
+        now: Now,
+        votes_urgent: bool,
+    ) -> Sequencer {
         Sequencer {
             me,
-            clock: AgreedClock::new(end, cluster_state.ahead_ns(), now),
+            clock: AgreedClock::new(pace, end, cluster_state.ahead_ns(), now),
             real_time_at: Mono::default(),
             marks: cluster_state.marks().clone(),
             votes_urgent,
@@ -365,7 +371,7 @@ mod tests {
         let mut sequencer = Sequencer::new(
             NodeId(1),
             &ClusterState::default(),
-            AgreedTime(0),
+            (AgreedTime(0), Pace::Gentle),
             Now::default(),
             false,
         );
@@ -389,7 +395,7 @@ mod tests {
         let mut sequencer = Sequencer::new(
             NodeId(30),
             &ClusterState::default(),
-            AgreedTime(0),
+            (AgreedTime(0), Pace::Gentle),
             Now::default(),
             false,
         );

@@ -78,8 +78,8 @@ async fn look_at_hosts(shared: &Rc<Shared>, local: watch::Receiver<Vec<Event>>) 
         for (name, id, target, message) in outgoing {
             let shared = Rc::clone(shared);
             spawn_local(async move {
-                let is_taken = shared.send((&name, id, target), &message).await.is_none();
-                shared.with(|recorder, now| recorder.sent(id, is_taken.then_some(message), now));
+                let fault = shared.send((&name, id, target), &message).await;
+                shared.with(|recorder, now| recorder.sent(id, fault.map_or(Ok(message), |it| Err(it.1)), now));
             });
         }
         sleep(if is_settled { LOOK_EVERY } else { LOOK_SOON }).await;

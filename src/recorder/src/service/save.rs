@@ -62,7 +62,10 @@ impl<'a> Saver<'a> {
             .flatten()
             .map(|day| (day, digest(day)))
             .collect();
-        let settings = is_sound(files::SETTINGS).then(|| recorder.settings.clone());
+        let settings = files::SETTINGS
+            .into_iter()
+            .all(is_sound)
+            .then(|| recorder.settings.clone());
         drop(recorder);
         let mut saver = Saver {
             shared,
@@ -142,9 +145,9 @@ impl<'a> Saver<'a> {
             );
             (days, recorder.settings.clone(), recorder.digest())
         });
-        changed.extend(
-            (self.settings.as_ref() != Some(&settings)).then(|| (files::SETTINGS.into(), encode(&[&settings; 2]))),
-        );
+        if self.settings.as_ref() != Some(&settings) {
+            changed.extend(files::encode_settings(&settings));
+        }
         changed.extend((self.boot.as_ref() != Some(&boot)).then(|| (files::BOOT.into(), encode(&[&boot]))));
         if (is_last || self.graphs_at.elapsed() >= GRAPHS_EVERY) && self.shared.site().node.is_some() {
             changed.push((files::GRAPHS.into(), encode(&[&*self.shared.graphs.borrow()])));

@@ -59,7 +59,7 @@ impl GuestKind {
             GuestKind::PcShell => {
                 let guest = debian_on("pc-x86-64").settings(Boot::Shell, None);
                 (
-                    guest.replace("hardware = 3\ncpu = \"x86-64-v3\"\n", ""),
+                    guest.replace("hardware = 4\ncpu = \"x86-64-v3\"\n", ""),
                     Debian::network_settings(),
                 )
             }

@@ -16,7 +16,7 @@ use crate::settings::error::Source;
 use crate::settings::values::NicModel;
 
 /// The hardware version of a new PC.
-pub const PC_HARDWARE: u8 = 3;
+pub const PC_HARDWARE: u8 = 4;
 /// The model of its vCPUs.
 pub const PC_CPU: CpuModel = CpuModel::V3;
 

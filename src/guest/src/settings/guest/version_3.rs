@@ -30,8 +30,9 @@ pub(super) fn first_key(table: &GuestTable) -> Option<(&'static str, Range<usize
     keys.into_iter().find_map(|(key, place)| Some((key, place?)))
 }
 
-pub(super) fn choices(source: &Source, table: &GuestTable) -> Result<Version3, ConfigError> {
+pub(super) fn choices(source: &Source, table: &GuestTable, version: u8) -> Result<Version3, ConfigError> {
     let mut chosen = Version3::default();
+    chosen.is_version_4 = version == 4;
     chosen.lacks_rng = table.rng.as_ref().is_some_and(|it| !*it.get_ref());
     if let Some(text) = &table.rtc_offset {
         let what = format!("{:?} is not an offset from UTC", text.get_ref());
@@ -95,11 +96,11 @@ pub(super) fn serialize<S: Serializer>(chosen: &Version3, to: S) -> Result<S::Ok
 }
 
 impl Guest {
-    /// What it has chosen, if it is a PC of hardware version 3.
+    /// What it has chosen, if it is a PC of hardware version 3 or 4.
     #[doc(hidden)]
     #[must_use]
     pub fn version_3(&self) -> Option<&Version3> {
-        (self.hardware == Some(3)).then_some(&self.choices)
+        (self.hardware >= Some(3)).then_some(&self.choices)
     }
 
     /// What is in its built-in CD drive. That is the last of its `disks`, but has no number in the machine.

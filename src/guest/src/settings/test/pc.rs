@@ -80,7 +80,7 @@ fn a_fork_keeps_the_keys_of_version_3() {
 #[test]
 fn a_mistake_names_its_key() {
     for (guest, wanted) in [
-        ("hardware = 4", "guest.hardware: 4 is not between 1 and 3"),
+        ("hardware = 5", "guest.hardware: 5 is not between 1 and 4"),
         ("hardware = 2\nrng = false", "version 2 does not have what guest.rng"),
         ("rtc_offset = 'CET'", "guest.rtc_offset: "),
         ("rtc_offset = '+15:00'", "guest.rtc_offset: "),
@@ -108,5 +108,38 @@ fn a_mistake_names_its_key() {
     ] {
         let refusal = cluster(&CLUSTER.replace(table.lines().next().unwrap(), table)).unwrap_err();
         assert!(refusal.to_string().contains("not for mps2-an385"), "{refusal}");
+    }
+}
+
+#[test]
+fn a_check_that_cannot_work_is_refused_with_its_key() {
+    let bridged = "address = '10.0.0.2', from = '10.0.0.9'";
+    for (keys, refusal) in [
+        ("type = 'agent'".to_owned(), "hardware version 4"),
+        ("type = 'ping'".to_owned(), "`tcp`, `http`, `agent`"),
+        (format!("type = 'tcp', {bridged}"), "guest.check.port"),
+        ("type = 'http'".to_owned(), "NIC 0 is bridged"),
+        ("type = 'http', address = '10.0.0.2'".to_owned(), "guest.check.from"),
+        (format!("type = 'http', nic = 1, {bridged}"), "has no NIC 1"),
+        (
+            format!("type = 'http', path = \"/ HTTP/1.0\\r\\nX: y\", {bridged}"),
+            "guest.check.path",
+        ),
+        (format!("type = 'http', reset_after_s = 5, {bridged}"), "30"),
+    ] {
+        let said = pc(&format!("hardware = 3\ncheck = {{ {keys} }}"), "").unwrap_err();
+        assert!(said.contains(refusal), "{said}");
+    }
+    for keys in [
+        "type = 'agent'".to_owned(),
+        format!("type = 'http', reset_after_s = 30, {bridged}"),
+    ] {
+        let read = pc(&format!("hardware = 4\ncatch_up = 'fast'\ncheck = {{ {keys} }}"), "").unwrap();
+        let written = read.guest.supervision.keys();
+        let again = format!(
+            "hardware = 4\ncatch_up = {}\ncheck = {}",
+            written["catch_up"], written["check"]
+        );
+        assert_eq!(pc(&again, ""), Ok(read));
     }
 }

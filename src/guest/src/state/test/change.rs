@@ -8,7 +8,7 @@ use super::*;
 use crate::files::images::{GuestFiles, networks};
 use crate::settings::Cluster;
 
-const FIRST: &str = r#"machine = "door"
+pub(super) const FIRST: &str = r#"machine = "door"
 store = "sqlite:none"
 key_file = "none"
 [[node]]
@@ -40,14 +40,14 @@ fn second() -> String {
 }
 
 /// A host with these settings.
-struct Host {
+pub(super) struct Host {
     cluster: Cluster,
     files: GuestFiles,
     folder: tempfile::TempDir,
 }
 
 impl Host {
-    fn new(settings: &str) -> Host {
+    pub(super) fn new(settings: &str) -> Host {
         let folder = tempfile::tempdir().unwrap();
         let machine::Boot::Linux { kernel, .. } = definition().boot else {
             unreachable!()
@@ -57,24 +57,27 @@ impl Host {
             std::fs::write(folder.path().join(name), bytes).unwrap();
         }
         std::fs::write(folder.path().join("rom"), [0xf4; 1 << 16]).unwrap(); // HLT
+        // After its first key it calls PSCI's SYSTEM_OFF, instead of the echo.
+        let off = [0x5280_0100_u32, 0x72b0_8000, 0xd400_0002].map(u32::to_le_bytes);
+        std::fs::write(folder.path().join("off"), [&kernel[..84], off.as_flattened()].concat()).unwrap();
         let cluster = Cluster::load(&folder.path().join("cluster.toml")).unwrap();
         let files = GuestFiles::open(&cluster).unwrap();
         Host { cluster, files, folder }
     }
 
-    fn begin(&self) -> Story {
+    pub(super) fn begin(&self) -> Story {
         let last = self.files.genesis(&self.cluster, version(), AgreedTime(0), 1);
         Story { last, offered: 0 }
     }
 
-    fn guest(&self, genesis: &Entry) -> Guest {
+    pub(super) fn guest(&self, genesis: &Entry) -> Guest {
         self.files.check(&self.cluster, genesis).unwrap();
         let definition = self.files.whole_definition(&self.cluster, genesis);
         Guest::new(&definition, &networks(&self.cluster), self.files.saved(), genesis).unwrap()
     }
 
     /// As from a checkpoint of `guest`.
-    fn load(&self, genesis: &Entry, guest: &mut Guest) -> Result<Guest, GuestError> {
+    pub(super) fn load(&self, genesis: &Entry, guest: &mut Guest) -> Result<Guest, GuestError> {
         guest.current_digest();
         let definition = self.files.whole_definition(&self.cluster, genesis);
         let mut assembly = GuestAssembly::new(&definition, &networks(&self.cluster), &guest.describe())?;
@@ -85,7 +88,7 @@ impl Host {
         assembly.finish()
     }
 
-    fn wants(&self, guest: &Guest) -> DeviceConfig {
+    pub(super) fn wants(&self, guest: &Guest) -> DeviceConfig {
         self.files.device_config(&self.cluster, guest.device_config())
     }
 }
@@ -102,7 +105,7 @@ fn datagram(port: u16) -> (u16, Payload) {
 }
 
 /// Three entries: the proposal of `device_config`, which ends with `then`; the nodes' findings; the cutover.
-fn cutover(story: &mut Story, device_config: EncodedDeviceConfig, then: Option<Step>) -> [Entry; 3] {
+pub(super) fn cutover(story: &mut Story, device_config: EncodedDeviceConfig, then: Option<Step>) -> [Entry; 3] {
     let (version, ready, witnesses) = (version(), vec![NodeId(0)], vec![]);
     let listed = Payload::Membership {
         ready,

@@ -13,6 +13,8 @@ use crate::node::watched;
 /// died needs some milliseconds to notice.
 const TAP_RETRY: Duration = Duration::from_millis(100);
 const TAP_HELD_MAX: Duration = Duration::from_secs(1);
+/// `quorate lan` has made those of a new NIC by then.
+const TAP_MADE_WITHIN: Duration = Duration::from_secs(10);
 
 /// The TAP of a network card, and the one that announces the route.
 pub(super) struct Taps {
@@ -38,10 +40,12 @@ pub(super) async fn open_taps(
         let announcing = of_nic.announce.as_deref().map(open).transpose()?;
         Ok(Taps { guest, announcing })
     };
+    // This host may have been down when the guest got a NIC.
+    let is_coming = || config.usual_further_taps().next().is_some() && started.elapsed() < TAP_MADE_WITHIN;
     loop {
         match settings.iter().map(open_both).collect() {
             Err(TapError::InUse { .. }) if started.elapsed() < TAP_HELD_MAX => {}
-            Err(TapError::MayNotCreate { .. }) if again => watched::wait_for("waiting for its TAP"),
+            Err(TapError::MayNotCreate { .. }) if again || is_coming() => watched::wait_for("waiting for its TAP"),
             result => return result,
         }
         tokio::time::sleep(TAP_RETRY).await;

@@ -221,11 +221,13 @@ fn wait_right(lab: &Lab) {
         .unwrap();
 }
 
-/// Its NTP client is chrony with Debian's default, which steps the clock only at its start; DHCP told it whom to ask.
+/// Its NTP client is chrony with Debian's default, which steps the clock only at its start, so the guest catches up fast.
 fn is_right_after(outage: Duration, within: Duration) {
-    let Some(lab) = Lab::start(&Setup::debian_on(StoreKind::Postgres)) else {
-        return;
+    let setup = Setup {
+        guest_extra: "catch_up = 'fast'\n",
+        ..Setup::debian_on(StoreKind::Postgres)
     };
+    let Some(lab) = Lab::start(&setup) else { return };
     wait_right(&lab);
     let chrony = "pkill -STOP chronyd; chronyd \"server $(cat /run/quorate-time) iburst\" 'makestep 1 3' 'maxupdateskew 100' \
                   'pidfile /run/default.pid' 'cmdport 0'; sleep 10";
@@ -239,7 +241,7 @@ fn is_right_after(outage: Duration, within: Duration) {
     let back = Instant::now();
     let offset_ms = || lab.json(0, "status")["clock_offset_ms"].as_i64();
     lab.wait("the status to show it", || offset_ms().is_some_and(|ms| ms < -4_000));
-    assert!(lab.prints(0, &["status"]).contains("s behind this host's"));
+    assert!(lab.prints(0, &["status"]).contains("the guest's clock is"));
     goes_on(&lab, &client, BETWEEN_LDAP);
     ended_well(&client.finish());
     let has_caught_up = || offset_ms().is_some_and(|ms| ms.abs() < 1_000);

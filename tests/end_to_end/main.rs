@@ -3,6 +3,7 @@
 
 #![allow(clippy::unwrap_used)] // also in the helpers of tests: a broken assumption is a failed test
 
+mod agent;
 mod browser;
 mod busy;
 mod change;

@@ -87,6 +87,56 @@ fn a_second_machine_gets_no_address_and_no_port_of_the_first() {
 
 #[test]
 #[ignore = "make soak"]
+fn a_second_machine_adds_no_chores() {
+    let Some(lab) = start(2) else { return };
+    let hosts = "--node a=10.9.0.11 --node b=10.9.0.12 --witness c=10.9.0.13";
+    let said = lab.on(
+        "a",
+        &format!("quorate init gate {hosts} --external 10.9.0.51 --guest /root/guest.toml"),
+    );
+    ["b", "c"]
+        .iter()
+        .for_each(|host| paste(&lab, host, "quorate join", &said));
+    for host in HOSTS {
+        wait_until_protected(&lab, host);
+        for command in [
+            "status",
+            "status --json",
+            "events",
+            "events --json",
+            "check",
+            "check --json",
+            "check --plugin -t 30",
+        ] {
+            let said = lab.on(host, &format!("quorate {command}"));
+            assert!(
+                said.contains("door") && said.contains("gate"),
+                "{host}: {command}: {said}"
+            );
+        }
+    }
+    let hook = crate::events::add_targets(&lab, "ops");
+    lab.on("b", "quorate notify remove mail && quorate notify test");
+    assert_eq!(hook.posted("ops").len(), 6);
+
+    let drained = || lab.on("b", "quorate status --json").matches("\"drained\"").count();
+    lab.on("b", "quorate node drain");
+    lab.wait("the drain", |_| drained() >= 2);
+    lab.on("b", "quorate node undrain");
+    for (machine, port) in [("door", 8443), ("gate", 8444)] {
+        wait_until_protected(&lab, "a");
+        lab.on("a", &format!("quorate --machine {machine} web enable"));
+        lab.wait("the console", |lab| {
+            lab.on("b", "ss -ltn").contains(&format!(":{port} "))
+        });
+    }
+    lab.on("a", "systemctl stop quorate@door");
+    let said = lab.on("a", "quorate status 2>&1; test $? = 75");
+    assert!(said.contains("== gate ==") && said.contains("error: door: "), "{said}");
+}
+
+#[test]
+#[ignore = "make soak"]
 fn root_takes_no_address_and_no_file_from_what_the_node_has_written() {
     let Some(lab) = start(2) else { return };
     lab.on(

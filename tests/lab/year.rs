@@ -10,12 +10,12 @@ use harness::hosts::Lab;
 use harness::lab::debian_on;
 use harness::network::{FLOATING, HOSTS, Layout};
 use harness::shell::sh;
-use quorate::demo::debian::{Boot, First};
+use quorate::demo::debian::Boot;
 use quorate::demo::{ssh, topology};
 
 use crate::hosts::{add, remove, replace, wait_for_nodes};
+use crate::pc::BOOT_TIMEOUT;
 
-const BOOT_TIMEOUT: Duration = Duration::from_secs(600);
 const BACKUPS: &str = "/var/backups/quorate/door";
 
 /// Writes rising numbers to the guest's disk, on one connection at a time.
@@ -100,25 +100,10 @@ impl Client {
 
 /// Installs Debian. Returns its client, which is not connected yet.
 fn install(lab: &mut Lab) -> Client {
-    let debian = debian_on("pc-x86-64");
-    let (parts, rescue) = (debian.parts(Boot::Services), debian.parts(Boot::Shell));
-    let First::Firmware(firmware) = parts.first else {
-        panic!("a PC has a firmware")
-    };
-    lab.copy("a", &firmware, "bios.bin");
-    lab.copy("a", &parts.disk.unwrap(), "disk.img");
+    let rescue = debian_on("pc-x86-64").parts(Boot::Shell);
     lab.copy("c", &rescue.disk.unwrap(), "rescue.iso");
-    let guest = "board = 'pc-x86-64'\nfirmware = 'bios.bin'\nram_mb = 256\n[[disk]]\nimage = 'disk.img'\n";
-    std::fs::write(lab.root("a").join("root/guest.toml"), guest).unwrap();
-    lab.install();
-    let key = lab.folder.path().join("id");
-    sh(&format!(
-        "install -m 600 {} {}",
-        debian.ssh_key().display(),
-        key.display()
-    ));
     Client {
-        key,
+        key: crate::pc::install(lab),
         written: Arc::default(),
         connections: 0,
         ssh: None,
@@ -195,7 +180,6 @@ fn an_administrators_year() {
     let Some(mut lab) = Lab::boot_all(Layout::Floating) else {
         return;
     };
-    lab.timeout = BOOT_TIMEOUT;
     let mut client = install(&mut lab);
     client.connect(&lab);
     lab.on("b", &format!("quorate backup {BACKUPS}"));

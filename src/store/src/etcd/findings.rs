@@ -1,6 +1,6 @@
 //! A survey as lines of `quorate check`: the verdict, each member, and each path that is not proved.
 
-use quorate_membership::report::{MemberReport, MemberState, Obstacle, Trouble};
+use quorate_membership::report::{GuestTrouble, MemberReport, MemberState, Obstacle, Trouble};
 use quorate_membership::survey::{BEHIND_ENTRIES, Blocked, StoreKind, Survey};
 
 use crate::{Finding, Verdict};
@@ -9,7 +9,10 @@ use crate::{Finding, Verdict};
 pub const RECONNECT: &str = "start the other hosts, or reconnect this one to them; if the keys have changed, run `quorate key change` here; \
                              only if the others are lost for good, run `quorate db recover`";
 
-/// The first line has the verdict.
+/// What to do while a node replays the log.
+pub const REPLAY: &str = "wait, and restart no node: its replay would begin again; `quorate wait` shows the progress";
+
+/// The first line has the verdict, and the last ones what is wrong with the guest.
 #[must_use]
 pub fn of_survey(survey: &Survey, machine: &str) -> Vec<Finding> {
     let newest = survey
@@ -22,7 +25,16 @@ pub fn of_survey(survey: &Survey, machine: &str) -> Vec<Finding> {
     std::iter::once(of_verdict(survey))
         .chain(members)
         .chain(paths)
+        .chain(survey.guest.iter().map(of_guest))
         .collect()
+}
+
+fn of_guest(trouble: &GuestTrouble) -> Finding {
+    let verdict = match trouble {
+        GuestTrouble::Off { should_run: true, .. } | GuestTrouble::ServiceDown { .. } => Verdict::Wrong,
+        _ => Verdict::Look,
+    };
+    Finding::new(trouble.about(), trouble.to_string(), verdict, trouble.remedy())
 }
 
 fn of_verdict(survey: &Survey) -> Finding {
@@ -32,8 +44,10 @@ fn of_verdict(survey: &Survey) -> Finding {
             Verdict::Unknown,
             "restart quorate-store@ on these hosts, one after the other",
         ),
+        1.. if survey.is_service_down() => (Verdict::Look, "see the line of the guest's service"),
         1.. => (Verdict::Good, ""),
         _ if is_built_in && (survey.spare_votes() < 0 || !survey.has_archive()) => (Verdict::Wrong, RECONNECT),
+        _ if survey.waits_only_for_replays() => (Verdict::Look, REPLAY),
         _ if survey.has_moved_member() => (
             Verdict::Look,
             "repeat `quorate node readdress` here; or copy cluster.toml from the host on which `quorate node replace` ran, and restart this node",

@@ -223,6 +223,7 @@ fn the_guest_is_started_checked_and_reset() {
     office.lab.on("c", "quorate check --plugin; test $? = 2");
     office.wait_until_told("service-down");
     office.wait_for_status("TCP port 1883 answers");
+    office.wait_for_guest();
     assert_ne!(office.boot_id(), boot);
     let count = |event| recorded(&office.lab, "b", event);
     assert_eq!([count("guest-restart"), count("guest-panic")], [1, 0]);
@@ -248,6 +249,36 @@ fn the_guest_is_started_checked_and_reset() {
     assert!(status.starts_with("door: the guest is off: an operator"), "{status}");
     office.lab.on("c", "quorate check --plugin; test $? = 1");
     assert_eq!(recorded(&office.lab, "b", "guest-down"), 1);
+}
+
+#[test]
+#[ignore = "make soak"]
+fn a_replay_is_shown_with_the_time_that_is_left() {
+    let Some(mut office) = Office::start() else { return };
+    office.run("timeout 100 sh -c 'while :; do head -c 80M /dev/urandom >/dev/shm/x; done' >/dev/null 2>&1 &");
+    sleep(Duration::from_secs(20));
+    let age_ms = |lab: &Lab| lab.status("a")?.checkpoint?.age_ms;
+    office
+        .lab
+        .wait("work since the checkpoint", |lab| age_ms(lab) > Some(15_000));
+    office.lose_all_power();
+    let all = "quorate status | head -n 1; systemctl show -P StatusText quorate@door; quorate check; quorate wait --timeout 1 2>&1; true";
+    let shown = std::cell::RefCell::new(String::new());
+    office.lab.wait("the replay", |lab| {
+        let is_timed = lab
+            .try_on("a", "quorate status")
+            .is_ok_and(|it| it.contains("replaying") && it.contains(" left"));
+        is_timed && shown.replace(lab.on("a", all)).is_empty()
+    });
+    let shown = shown.take();
+    let lines = Vec::from_iter(shown.lines().map(|it| it.contains("replaying the log")));
+    assert!(
+        lines[0] && lines[1] && lines[lines.len() - 3..].contains(&true),
+        "{shown}"
+    );
+    assert!(!shown.contains("repair") && !shown.contains("WRONG"), "{shown}");
+    eprintln!("{shown}");
+    office.wait_for_guest();
 }
 
 #[test]

@@ -132,7 +132,10 @@ fn a_second_machine_adds_no_chores() {
     }
     lab.on("a", "systemctl stop quorate@door");
     let said = lab.on("a", "quorate status 2>&1; test $? = 75");
-    assert!(said.contains("== gate ==") && said.contains("error: door: "), "{said}");
+    assert!(
+        said.contains("== gate ==") && said.contains("quorate: door: "),
+        "{said}"
+    );
 }
 
 #[test]

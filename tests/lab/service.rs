@@ -44,10 +44,13 @@ impl Office {
         lab.timeout = 3 * MINUTE;
         lab.add_host("d");
         lab.copy("d", &programs, "services.tar");
-        for host in ["b", "d"] {
+        // Host d asks again and again, and host b once.
+        for (host, timeout_s) in [("b", 90), ("d", 3)] {
             std::fs::create_dir(lab.root(host).join("root/.ssh")).ok();
             lab.copy(host, &key, ".ssh/id_ed25519");
-            let options = "StrictHostKeyChecking no\nUserKnownHostsFile /dev/null\nLogLevel ERROR\nConnectTimeout 3\n";
+            let options = format!(
+                "StrictHostKeyChecking no\nUserKnownHostsFile /dev/null\nLogLevel ERROR\nConnectTimeout {timeout_s}\n"
+            );
             std::fs::write(lab.root(host).join("root/.ssh/config"), options).unwrap();
         }
         std::fs::write(lab.root("d").join("etc/krb5.conf"), KRB5_CONF).unwrap();
@@ -351,7 +354,8 @@ fn a_ups_shuts_the_hosts_down_and_the_guest_goes_on_with_the_power() {
         lab.on(host, &secondary.replace("10.9.0.1 ", "10.9.0.11 "));
     }
     lab.wait("three monitors", |lab| {
-        lab.try_on("a", "upsc -c ups").is_ok_and(|it| it.lines().count() == 3)
+        lab.try_on("a", "upsc -c ups@127.0.0.1")
+            .is_ok_and(|it| it.lines().count() == 3)
     });
     let before = answer(&lab);
     lab.survives(FLOATING[0], "the battery is low", |lab, _, _| {

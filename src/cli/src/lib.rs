@@ -292,7 +292,8 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         };
     let own =
         settings(cli.config.as_deref(), cli.machine.as_deref()).map(|file| member::witness_file(&file).unwrap_or(file));
-    let several = cli.covers_host(own.is_ok()).then(machines::several).flatten();
+    let has_default = own.as_ref().is_ok_and(|file| file.exists());
+    let several = cli.covers_host(has_default).then(machines::several).flatten();
     let files = several.as_ref().map_or(vec![own.clone()], |all| {
         all.iter().map(|it| Ok(it.file.clone())).collect()
     });
@@ -350,6 +351,9 @@ fn dispatch_to_all(command: Command, all: &[machines::Machine]) -> Result<(), Fa
         Command::Status(arguments) => status::of_all(&arguments, all),
         Command::Check(arguments) => check::check_all(&arguments, all),
         Command::Notify(command) => notify::notify_all(command, all),
+        Command::Node(_) if !all.iter().any(machines::Machine::has_node) => {
+            machines::each(all, |it| member::unless_witness(it.file.clone()).map(drop))
+        }
         Command::Node(command) => machines::each_headed(all.iter().filter(|it| it.has_node()), |it| {
             node::node(&command, &Ok(it.file.clone()))
         }),

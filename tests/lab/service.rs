@@ -224,6 +224,10 @@ fn the_guest_is_started_checked_and_reset() {
         "{status}"
     );
     office.lab.on("c", "quorate check --plugin; test $? = 2");
+    office.lab.on(
+        "c",
+        "quorate wait --timeout 60 2>&1 | grep \"warning: door: the guest's service\"",
+    );
     office.wait_until_told("service-down");
     office.wait_for_status("TCP port 1883 answers");
     office.wait_for_guest();

@@ -118,7 +118,11 @@ pub(super) fn list(arguments: &ListArgs, named: Option<&Path>) -> Result<(), Fai
             .nodes_ready
             .zip(it.nodes)
             .map_or("-".to_owned(), |(ready, all)| format!("{ready} of {all}"));
-        table.add_row([&it.machine, it.guest.unwrap_or("-"), &ready, &it.node, &it.state]);
+        let guest = match it.guest {
+            Some("running") if it.tolerance.as_ref().is_some_and(|it| it.spare_hosts < 0) => "paused",
+            guest => guest.unwrap_or("-"),
+        };
+        table.add_row([&it.machine, guest, &ready, &it.node, &it.state]);
     }
     let verdict = |it: &Listed| {
         let lines = it

@@ -45,7 +45,12 @@ impl Message {
 
     pub(crate) fn add(&mut self, occasion: Occasion, incident: &[&Record], flaps: bool) {
         let is_over = occasion >= Occasion::Passed;
-        (self.occasion, self.flaps) = (self.occasion.min(occasion), self.flaps || flaps && !is_over);
+        // A receiver may wait for the end of what it was told of.
+        self.occasion = match is_over && self.occasion >= Occasion::Passed {
+            true => self.occasion.max(occasion),
+            false => self.occasion.min(occasion),
+        };
+        self.flaps |= flaps && !is_over;
         self.records.extend(incident.iter().map(|it| ((*it).clone(), is_over)));
         self.records.sort_by(|one, other| one.0.key.cmp(&other.0.key));
     }

@@ -133,11 +133,12 @@ impl Recorder {
         }
         let mut seen = view.conditions.clone();
         seen.extend(overdue_backup(&self.history, &self.settings, now.real).map(|it| (None, it)));
-        // What is wrong inside the guest outlasts a pause.
-        let inside = self
-            .history
-            .open()
-            .filter(|it| it.key.event.is_inside_guest() && !view.knows_guest);
+        // What is wrong inside the guest outlasts a pause, and a service is up only when it answers.
+        let lasts = |event: &Event| {
+            event.is_inside_guest() && !view.knows_guest
+                || view.service_starts && matches!(event, Event::ServiceDown { .. })
+        };
+        let inside = self.history.open().filter(|it| lasts(&it.key.event));
         seen.extend(inside.map(|it| (None, it.key.event.clone())));
         // A recorder is reached through its host's member or node.
         let is_sound = |host: &Text| view.conditions.iter().all(|it| it.0.as_ref() != Some(host));

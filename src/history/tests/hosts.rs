@@ -19,6 +19,8 @@ struct Hosts {
     /// A host whose recorder does not run, and one whose disk is full.
     stopped: Option<usize>,
     full: Option<usize>,
+    /// Whether the guest's service is down; `None`: it starts.
+    service: Option<bool>,
     cuts: Vec<[usize; 2]>,
     reaches_target: [bool; 3],
     /// What the target answers to a host that it does not serve, and how many requests it has had.
@@ -37,6 +39,7 @@ impl Hosts {
             is_on: [true; 3],
             stopped: None,
             full: None,
+            service: Some(false),
             cuts: Vec::new(),
             reaches_target: [true; 3],
             failure: Failed::ForNow,
@@ -80,7 +83,9 @@ impl Hosts {
                 .map(|_| (None, Event::ProtectionLost { why: "few".into() })),
         );
         conditions.extend((self.full == Some(at)).then(|| (Some(NAMES[at].into()), Event::DiskFull { free_bytes: 0 })));
+        conditions.extend((self.service == Some(true)).then(|| (None, Event::ServiceDown { why: "refused".into() })));
         View {
+            service_starts: self.service.is_none(),
             hosts: NAMES.map(Text::from).into(),
             sight,
             conditions,
@@ -486,4 +491,17 @@ fn a_flood_displaces_only_its_own_middle_in_any_order() {
     assert!(one == other && day.len() == DAY_RECORDS_MAX);
     assert_eq!([&day[0], day.last().unwrap()].map(|it| it.key.at_ms - EPOCH), [0, 1999]);
     assert_eq!(one.records().filter(|it| it.key.event == Event::GuestOff).count(), 400);
+}
+
+#[test]
+fn a_service_is_up_only_when_it_answers_and_its_end_is_told_as_such_beside_a_short_incident() {
+    let mut hosts = Hosts::new();
+    hosts.service = Some(true);
+    assert_eq!(hosts.run(60), [Occasion::Begun]);
+    hosts.service = None;
+    assert_eq!(hosts.run(200), []);
+    hosts.service = Some(false);
+    hosts.run(2);
+    hosts.note(0, Event::HostBoot { was_shut_down: false });
+    assert!(hosts.run(100).contains(&Occasion::Over));
 }

@@ -354,7 +354,7 @@ fn peers(config: &Config, status: Option<&WholeStatus>) -> Vec<Finding> {
             }
             (Ok(took), None) => Finding::good(&about, format!("{} answers in {:.1} ms", node.peer, ms(took))),
             (Ok(_), Some(false)) => {
-                let remedy = "wait if that node is starting or busy; otherwise the nodes reject each other: compare their cluster keys and versions, and read the journal";
+                let remedy = "wait if that node is starting or busy; otherwise a firewall keeps it from this host's port, or the nodes reject each other: compare their cluster keys and versions, and read the journal";
                 Finding::new(&about, "answers, but the link is down", Verdict::Wrong, remedy)
             }
             (Err(error), _) => {

@@ -1,5 +1,6 @@
 //! Waits until this host may stop, or until other hosts have joined.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -22,13 +23,18 @@ const OTHERS_WITHIN: Duration = Duration::from_secs(30);
 
 /// Waits until the machines with the settings in `files` can bear the loss of this host, or of `any` one.
 pub fn until_spare(files: &[PathBuf], any: bool, timeout: Option<Duration>) -> Result<(), Failure> {
+    let mut warnings = BTreeSet::new();
     until_clear(timeout, "stop no host now; see `quorate check`", || {
-        let obstacles = files.iter().map(|file| obstacle(&Site::load(file)?, any));
+        warnings.clear();
+        let obstacles = files
+            .iter()
+            .map(|file| obstacle(&Site::load(file)?, any, &mut warnings));
         Ok(obstacles
             .filter_map(Result::transpose)
             .collect::<Result<Vec<_>, _>>()?
             .join("; "))
     })?;
+    warnings.into_iter().for_each(note);
     step(format!("{} host may stop\n", if any { "any one" } else { "this" }))
 }
 
@@ -134,7 +140,8 @@ pub(crate) fn until_bearable(site: &Site) -> Result<(), Failure> {
     }
 }
 
-fn obstacle(site: &Site, is_for_any: bool) -> Result<Option<String>, Failure> {
+/// What is wrong inside the guest is no obstacle, because no host could mend it. It goes into the `warnings`.
+fn obstacle(site: &Site, is_for_any: bool, warnings: &mut BTreeSet<String>) -> Result<Option<String>, Failure> {
     if site.is_removed() {
         return Ok(None);
     }
@@ -143,6 +150,8 @@ fn obstacle(site: &Site, is_for_any: bool) -> Result<Option<String>, Failure> {
     let Some(tolerance) = seen.tolerance() else {
         return Ok(Some(format!("{}: this host's node does not answer", site.machine)));
     };
+    let troubles = seen.survey.iter().flat_map(|survey| &survey.guest);
+    warnings.extend(troubles.map(|trouble| format!("warning: {}: {trouble}", site.machine)));
     // A host that is on its way back is waited for: a script that has rebooted it goes on to the next one.
     let may_stop =
         !is_for_any && tolerance.may_fail.contains(&site.host) && (seen.stays_out(&site) || !site.can_be_protected());

@@ -25,6 +25,7 @@ pub(crate) fn view(seen: &Seen, site: &Site, names: &[String]) -> View {
         hosts: names.iter().map(Text::from).collect(),
         sight: Sight::Blind,
         knows_guest: false,
+        service_starts: false,
         conditions: Vec::new(),
     };
     let Some(survey) = &seen.survey else { return view };
@@ -34,6 +35,10 @@ pub(crate) fn view(seen: &Seen, site: &Site, names: &[String]) -> View {
             .extend(conditions(survey, standing).into_iter().map(of_host));
     }
     view.knows_guest = survey.nodes.values().any(|state| state.follows());
+    view.service_starts = survey
+        .guest
+        .iter()
+        .any(|it| matches!(it, GuestTrouble::ServiceStarts { .. }));
     view.conditions
         .extend(survey.guest.iter().filter_map(|it| Some((None, of_guest(it)?))));
     // A member that is cut off says for some seconds that it has a quorum, so the voters are counted.
@@ -46,6 +51,10 @@ pub(crate) fn view(seen: &Seen, site: &Site, names: &[String]) -> View {
     );
     view.sight = match follows && !has_members || 2 * heard > voters().count() {
         false => Sight::Blind,
+        // The log goes on, so only this host's questions to the members have failed.
+        true if follows && has_members && survey.members().all(|it| it.1.state == MemberState::Unreachable) => {
+            Sight::Blind
+        }
         true if follows => Sight::Node,
         true if site.node.is_none() => Sight::Witness,
         true => Sight::Members,
@@ -71,7 +80,7 @@ fn of_guest(trouble: &GuestTrouble) -> Option<Event> {
     match trouble {
         GuestTrouble::Off { should_run, .. } => should_run.then_some(Event::GuestDown),
         GuestTrouble::WrongClock { .. } => Some(Event::GuestClock {
-            why: trouble.to_string().into(),
+            why: trouble.to_string().replacen("the guest's clock", "it", 1).into(),
         }),
         GuestTrouble::ServiceDown { check, why } => Some(Event::ServiceDown {
             why: format!("{check}: {why}").into(),

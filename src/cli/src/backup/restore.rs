@@ -99,7 +99,7 @@ fn show(restored: &Restored, wanted: &Restore) -> String {
     if wanted.elsewhere.copy.is_some() {
         return format!(
             "{text}It runs on this host alone, and cannot start connections to your network.\n\
-             While this host has several machines, commands need --machine. `quorate destroy {machine}` removes this one.\n"
+             While this host has several machines, most commands need --machine. `quorate destroy {machine}` removes this one.\n"
         );
     }
     for invited in restored.invitations.iter().filter(|_| wanted.ssh.is_none()) {

@@ -57,7 +57,7 @@ pub(crate) fn check_host(url: &Url, name: &str) -> Result<bool, Failure> {
     for address in [member.address, member.raft(), member.service()] {
         if TcpListener::bind(address).is_err_and(|error| error.kind() == std::io::ErrorKind::AddrInUse) {
             let what = format!("the store needs port {} of this host, which is in use", address.port());
-            let fix = "free it; or give the nodes another port (`init --node`, or `node readdress`): the store's are 100, 200 and 300 above it";
+            let fix = "free it; or give the nodes another port (NAME=ADDRESS:PORT in `init`, `node add`, `node replace` or `node readdress`): the store's are 100, 200 and 300 above it";
             return Err(Failure::new(Exit::Usage, what, fix));
         }
     }

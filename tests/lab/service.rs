@@ -21,14 +21,17 @@ const KEEPALIVE_S: u64 = 10;
 const KRB5_CONF: &str =
     "[libdefaults]\ndefault_realm = LAB\nkdc_timesync = 0\nclockskew = 5\n[realms]\nLAB = {\nkdc = 10.9.0.14\n}\n";
 
-/// chrony only slews, as Debian's does after its first three updates. Without udev, the agent needs the name of its port.
+/// chrony only slews, as Debian's does after its first three updates. Our own program would set the clock by the RTC.
+/// Without udev, the agent needs the name of its port.
 const IN_GUEST: &str = r#"set -e
 sed -i 's/ minpoll.*maxsamples 4//; s/"makestep 1 -1"//' /usr/lib/quorate/time
 printf 'listener 1883\nallow_anonymous true\nuser root\nlog_dest file /var/log/mosquitto\n' >/etc/mosquitto.conf
 echo '::respawn:/usr/sbin/mosquitto -c /etc/mosquitto.conf' >>/etc/inittab
 port=$(basename $(dirname $(grep -l org.qemu.guest_agent.0 /sys/class/virtio-ports/*/name)))
 echo "::respawn:/usr/sbin/qemu-ga -t /run -p /dev/$port" >>/etc/inittab
-kill -HUP 1; pkill chronyd; sync"#;
+sed -i /quorate-clock/d /etc/inittab
+kill -HUP 1; pkill chronyd; sync
+while pidof quorate-clock; do sleep 1; done"#;
 
 struct Office {
     lab: Lab,

@@ -18,6 +18,7 @@ use super::{Node, overview, room};
 
 /// What a node has told counts for so long.
 const COUNTS: Duration = Duration::from_secs(6);
+const CLOCKS_COMPARED_WITHIN: Duration = Duration::from_secs(30);
 /// A thread that runs for so much of the time has a whole core.
 const RUNS_PERCENT: u8 = 80;
 /// A host has no idle time if even the main thread waits for so much of it.
@@ -152,7 +153,7 @@ impl<L: Log> Node<L> {
             .view
             .clone()
             .filter(|_| self.is_at_the_end())?;
-        // The log does not say how much time a fast clock still owes.
+        // The log does not say how much time a fast clock still owes, and learns of an outage only when the hosts have compared clocks.
         let is_fast = self.admin.config().cluster.guest.supervision.catch_up == CatchUp::Fast;
         let host_ahead_ms = self
             .own_health()
@@ -162,7 +163,7 @@ impl<L: Log> Node<L> {
         let behind_ms = self
             .statistics
             .clock_offset_ms()
-            .filter(|_| is_fast)
+            .filter(|_| is_fast || self.admin.started.elapsed() < CLOCKS_COMPARED_WITHIN)
             .map(i64::saturating_neg);
         let owed_ms = behind_ms.map_or(0, |ms| ms.saturating_sub(host_ahead_ms).saturating_sub(logged_ms));
         Some(view.with_clock_judged(owed_ms.max(0)))

@@ -39,8 +39,8 @@ pub struct View {
     pub sight: Sight,
     /// A node that follows the log has reported on the guest.
     pub knows_guest: bool,
-    /// The guest has booted, and its service has not answered yet.
-    pub service_starts: bool,
+    /// The guest's service has not answered since the boot, or the guest is off although no operator has wanted that.
+    pub awaits_service: bool,
     /// Each with its host.
     pub conditions: Vec<(Option<Text>, Event)>,
 }

@@ -136,7 +136,7 @@ impl Recorder {
         // What is wrong inside the guest outlasts a pause, and a service is up only when it answers.
         let lasts = |event: &Event| {
             event.is_inside_guest() && !view.knows_guest
-                || view.service_starts && matches!(event, Event::ServiceDown { .. })
+                || view.awaits_service && matches!(event, Event::ServiceDown { .. })
         };
         let inside = self.history.open().filter(|it| lasts(&it.key.event));
         seen.extend(inside.map(|it| (None, it.key.event.clone())));

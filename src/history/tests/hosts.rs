@@ -85,7 +85,7 @@ impl Hosts {
         conditions.extend((self.full == Some(at)).then(|| (Some(NAMES[at].into()), Event::DiskFull { free_bytes: 0 })));
         conditions.extend((self.service == Some(true)).then(|| (None, Event::ServiceDown { why: "refused".into() })));
         View {
-            service_starts: self.service.is_none(),
+            awaits_service: self.service.is_none(),
             hosts: NAMES.map(Text::from).into(),
             sight,
             conditions,

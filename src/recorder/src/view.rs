@@ -2,7 +2,7 @@
 
 use quorate_history::{Event, Sight, Text, View};
 use quorate_membership::health::{Ailment, Fitness};
-use quorate_membership::report::{GuestTrouble, MemberState, NodeState};
+use quorate_membership::report::{GuestTrouble, MemberState, NodeState, OffBy};
 use quorate_membership::survey::{StoreKind, Survey};
 use quorate_membership::tolerance::{Standing, Tolerance};
 
@@ -25,7 +25,7 @@ pub(crate) fn view(seen: &Seen, site: &Site, names: &[String]) -> View {
         hosts: names.iter().map(Text::from).collect(),
         sight: Sight::Blind,
         knows_guest: false,
-        service_starts: false,
+        awaits_service: false,
         conditions: Vec::new(),
     };
     let Some(survey) = &seen.survey else { return view };
@@ -35,10 +35,10 @@ pub(crate) fn view(seen: &Seen, site: &Site, names: &[String]) -> View {
             .extend(conditions(survey, standing).into_iter().map(of_host));
     }
     view.knows_guest = survey.nodes.values().any(|state| state.follows());
-    view.service_starts = survey
-        .guest
-        .iter()
-        .any(|it| matches!(it, GuestTrouble::ServiceStarts { .. }));
+    view.awaits_service = survey.guest.iter().any(|trouble| match trouble {
+        GuestTrouble::Off { by, .. } => *by != OffBy::Operator,
+        other => matches!(other, GuestTrouble::ServiceStarts { .. }),
+    });
     view.conditions
         .extend(survey.guest.iter().filter_map(|it| Some((None, of_guest(it)?))));
     // A member that is cut off says for some seconds that it has a quorum, so the voters are counted.

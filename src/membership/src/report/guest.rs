@@ -12,7 +12,7 @@ pub enum GuestTrouble {
     Off {
         /// Who has turned it off.
         by: OffBy,
-        /// The settings want it to run.
+        /// The settings want it to run, and do not start it by themselves now.
         should_run: bool,
     },
     /// The guest's wall clock is more than a minute wrong.

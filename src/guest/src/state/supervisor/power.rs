@@ -90,7 +90,8 @@ impl Power {
     /// Of a guest that is off.
     pub(super) fn trouble(&self, wish: OnPowerOff) -> GuestTrouble {
         let by = self.off.map_or(OffBy::Unknown, |(by, _)| by);
-        let should_run = by == OffBy::Guest && wish != OnPowerOff::StayOff;
+        // With `Restart`, nobody has to act.
+        let should_run = by == OffBy::Guest && wish == OnPowerOff::StartAfterOutage;
         GuestTrouble::Off { by, should_run }
     }
 }

@@ -68,15 +68,15 @@ pub(super) fn states(reports: &[HostReport]) -> BTreeMap<String, NodeState> {
     names.into_iter().map(|name| (name.clone(), state(name))).collect()
 }
 
-/// By the node that has come furthest.
+/// By the node that has come furthest. Just after a start, the only one that has reported may be one that the others have not heard yet.
 pub(super) fn guest(reports: &[HostReport], states: &BTreeMap<String, NodeState>) -> Vec<GuestTrouble> {
-    let following = reports
+    let follows = |host: &String| states.get(host).is_some_and(|state| state.follows());
+    let nodes = reports
         .iter()
-        .filter(|it| states.get(&it.host).is_some_and(|state| state.follows()));
-    let newest = following
-        .filter_map(|it| it.node.as_ref())
-        .max_by_key(|node| node.applied);
-    newest.map(|node| node.guest.clone()).unwrap_or_default()
+        .filter_map(|it| Some((follows(&it.host), it.node.as_ref()?)));
+    let at_the_end = nodes.filter(|(_, node)| node.applied > 0);
+    let newest = at_the_end.max_by_key(|(follows, node)| (*follows, node.applied));
+    newest.map(|(_, node)| node.guest.clone()).unwrap_or_default()
 }
 
 fn replay(reports: &[HostReport], host: &str) -> Option<Replay> {

@@ -209,3 +209,16 @@ fn a_report_of_a_later_version_is_read() {
     let report: HostReport = serde_json::from_str(text).unwrap();
     assert_eq!(report.member.unwrap().state, MemberState::Leader);
 }
+
+#[test]
+fn the_guests_troubles_are_known_from_the_first_node_that_follows_the_log() {
+    let (mut reports, ahead_s) = (sound("abc"), -420);
+    let troubles = vec![GuestTrouble::WrongClock {
+        ahead_s,
+        is_measured: false,
+    }];
+    let first = reports[0].node.as_mut().unwrap();
+    (first.applied, first.guest) = (9, troubles.clone());
+    says(&mut reports, 1, "a", NodeState::LostDatabase);
+    assert_eq!(Survey::of(StoreKind::BuiltIn, reports, Vec::new()).guest, troubles);
+}

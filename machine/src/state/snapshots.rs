@@ -50,6 +50,12 @@ impl Machine {
             .sum()
     }
 
+    /// Frees the blocks of deleted snapshots at once, instead of a few in each entry. The guest cannot tell.
+    #[doc(hidden)]
+    pub fn free_deleted(&mut self) {
+        self.layers_mut().for_each(|(_, layer)| layer.free_all());
+    }
+
     /// Carries out an input. False: it is not possible.
     pub(crate) fn act_on_snapshot(&mut self, name: &str, action: SnapshotAction) -> bool {
         let mut listed = self.snapshots.listed.clone().unwrap_or_default();

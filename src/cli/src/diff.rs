@@ -60,13 +60,15 @@ pub(super) fn diff(arguments: &DiffArgs, config: impl FnOnce() -> Result<Config,
         ));
     };
     let name = evidence::name(&cluster.machine, node, index);
-    let left = Source::open(&url, &name, arguments.time_limit).map_err(|_| {
-        let what = format!("node {node} did not save its state: the database has no machine {name:?}");
-        Failure::new(
-            Exit::Data,
-            what,
-            "the node exited before it could save its state; see that node's journal",
-        )
+    let kept_at = evidence::Locker::of(&config).url(&name);
+    let left = Source::open(&kept_at, &name, arguments.time_limit).map_err(|_| {
+        let what = format!("neither the database nor this host has the state of node {node}");
+        let fix = format!(
+            "run this command on the host of {node}, which keeps a state of more than {} MiB for a day; if it has none, that \
+             node's journal says why",
+            evidence::STORED_MIB_MAX
+        );
+        Failure::new(Exit::Data, what, fix)
     })?;
     let at = left.checkpoints()?.last().copied().ok_or_else(|| {
         let what = format!("the state that node {node} saved as {name:?} is incomplete");

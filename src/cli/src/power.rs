@@ -72,6 +72,9 @@ impl PowerArgs {
         if is_off_soon(socket)? == shall_be_off {
             return Ok(false);
         }
+        if button == Button::Power {
+            quorate_manage::room::needs_running_guest(&admin::client::whole_status(socket)?)?;
+        }
         self.button.press_at(socket, button)?;
         let (begun, mut is_told) = (Instant::now(), button != Button::Power);
         // The node may lose its sequencer meanwhile.

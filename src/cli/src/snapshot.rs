@@ -7,8 +7,10 @@ use clap::{Args, Subcommand};
 use comfy_table::Table;
 use machine::{SNAPSHOTS_MAX, SnapshotInfo};
 use quorate_guest::settings::Config;
+use quorate_manage::room;
 use quorate_manage::waiting::ask_soon;
 use quorate_manage::waiting::poll;
+use quorate_membership::budget::Work;
 use quorate_node::admin::Client;
 use quorate_protocol::log::{Act, SnapshotCommand, SnapshotName, SnapshotVerb};
 
@@ -24,7 +26,13 @@ const TELL_AFTER: Duration = Duration::from_secs(5);
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
     /// Keep the guest's memory and disks under a name, while it runs
-    Create(ChangeArgs),
+    Create {
+        #[command(flatten)]
+        change: ChangeArgs,
+        /// Go on even if a host lacks room for it
+        #[arg(long)]
+        force: bool,
+    },
     /// List the snapshots, the oldest first
     List(ListArgs),
     /// Let the guest go on from a snapshot; it loses all that it has done since
@@ -62,7 +70,7 @@ pub(super) struct ChangeArgs {
 pub(super) fn snapshot(command: &Command, config: impl FnOnce() -> Result<Config, Failure>) -> Result<(), Failure> {
     let (verb, arguments) = match command {
         Command::List(arguments) => return list(&snapshots(&arguments.socket.path(config)?)?, arguments.json),
-        Command::Create(arguments) => (SnapshotVerb::Create, arguments),
+        Command::Create { change, .. } => (SnapshotVerb::Create, change),
         Command::Revert(arguments) => (SnapshotVerb::Revert, arguments),
         Command::Delete(arguments) => (SnapshotVerb::Delete, arguments),
     };
@@ -70,6 +78,13 @@ pub(super) fn snapshot(command: &Command, config: impl FnOnce() -> Result<Config
     let all = snapshots(&socket)?;
     let before = all.iter().find(|it| it.name == name);
     check(verb, name, &all)?;
+    if let Command::Create { force, .. } = command {
+        let status = ask_soon("the hosts' room", || Client::connect(&socket)?.whole_status())?;
+        room::needs_running_guest(&status)?;
+        if !force && before.is_none() {
+            room::refuse("a snapshot", &room::lacks(&status, Work::Snapshot))?;
+        }
+    }
     // An interrupted `create` goes on in the machine.
     if verb != SnapshotVerb::Create || before.is_none() {
         let name = arguments.name.clone();
@@ -137,6 +152,7 @@ fn wait(
 ) -> Result<Option<SnapshotInfo>, Failure> {
     let (name, progress) = (arguments.name.as_str(), progress("snapshot", 0));
     let (mut was_listed, mut answered_at) = (false, Some(Instant::now()));
+    let mut pause = Ok(());
     let done = poll(arguments.wait, || {
         // The node falls behind during a long revert.
         let Ok(all) = Client::connect(socket).and_then(Client::snapshots) else {
@@ -149,9 +165,14 @@ fn wait(
         progress.set_position(now.as_ref().map_or(0, |it| it.bytes));
         let is_gone = std::mem::replace(&mut was_listed, now.is_some()) && now.is_none();
         answered_at = Some(Instant::now());
-        (is_gone || is_done(now.as_ref())).then_some(now)
+        if now.as_ref().is_some_and(|it| !it.complete) && !is_done(None) {
+            let status = Client::connect(socket).and_then(Client::whole_status);
+            pause = status.map_or(Ok(()), |status| room::needs_running_guest(&status));
+        }
+        (is_gone || pause.is_err() || is_done(now.as_ref())).then_some(now)
     });
     progress.finish_and_clear();
+    pause?;
     if matches!(done, Some(None)) && !is_done(None) {
         return Err(Failure::new(
             Exit::Temporary,

@@ -121,6 +121,10 @@ pub enum Event {
     GuestRestart {
         why: Text,
     },
+    /// The guest can use up a resource of this host.
+    Shortage {
+        why: Text,
+    },
     /// One of a later version. It is not kept.
     #[serde(other)]
     Unknown,
@@ -212,6 +216,7 @@ impl Event {
             Event::ServiceDown { .. } => ("service-down", Some("service-up")),
             Event::GuestClock { .. } => ("guest-clock", Some("guest-clock-right")),
             Event::GuestRestart { .. } => ("guest-restart", None),
+            Event::Shortage { .. } => ("shortage", Some("shortage-over")),
             Event::Unknown => ("unknown", None),
         }
     }
@@ -237,7 +242,7 @@ impl Event {
             | Event::ProtectionLost { .. }
             | Event::HostBoot { was_shut_down: false } => (Concern::Hosts, Severity::Warning),
             Event::QuorumLost { .. } | Event::Paused { .. } => (Concern::Hosts, Severity::Critical),
-            Event::DiskFull { .. } => (Concern::Space, Severity::Warning),
+            Event::DiskFull { .. } | Event::Shortage { .. } => (Concern::Space, Severity::Warning),
             Event::Repair { .. } => (Concern::Damage, Severity::Notice),
             Event::Damage { .. } => (Concern::Damage, Severity::Warning),
             Event::GuestPanic { .. } | Event::GuestDown | Event::ServiceDown { .. } => {

@@ -14,6 +14,8 @@ const DISK_GATHER: u64 = 2 * GATHER;
 /// A condition that [can pass](Event::can_pass) alarms after so long.
 const PASSES: u64 = 15 * SECOND;
 const SICKNESS_PASSES: u64 = 30 * SECOND;
+/// Another program may need much memory for a moment.
+const SHORTAGE_PASSES: u64 = 30 * SECOND;
 /// A host that shuts down may end its recorder long before its node.
 const RECORDER_PASSES: u64 = 2 * MINUTE;
 /// An NTP client that steps the clock may ask only every 32 s.
@@ -98,6 +100,7 @@ impl<'a> Alarms<'a> {
             Event::HostSick { .. } => SICKNESS_PASSES,
             Event::RecorderDown => RECORDER_PASSES,
             Event::GuestClock { .. } => CLOCK_PASSES,
+            Event::Shortage { .. } => SHORTAGE_PASSES,
             _ if event.can_pass() => PASSES,
             _ => 0,
         };

@@ -140,6 +140,16 @@ impl Recorder {
         };
         let inside = self.history.open().filter(|it| lasts(&it.key.event));
         seen.extend(inside.map(|it| (None, it.key.event.clone())));
+        // Only a node measures its host, and it may have left because of that shortage.
+        let is_down = |host: &Option<Text>| {
+            let mut conditions = view.conditions.iter();
+            conditions.any(|it| it.0 == *host && matches!(it.1, Event::NodeDown { .. }))
+        };
+        let short = self
+            .history
+            .open()
+            .filter(|it| matches!(it.key.event, Event::Shortage { .. }) && is_down(&it.key.host));
+        seen.extend(short.map(|it| (it.key.host.clone(), it.key.event.clone())));
         // A recorder is reached through its host's member or node.
         let is_sound = |host: &Text| view.conditions.iter().all(|it| it.0.as_ref() != Some(host));
         let mute = view

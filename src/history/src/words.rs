@@ -54,6 +54,7 @@ impl Event {
             Event::ServiceDown { .. } => "the guest's service is down".into(),
             Event::GuestClock { .. } => "the guest's clock is wrong".into(),
             Event::GuestRestart { .. } => "the guest is started anew".into(),
+            Event::Shortage { .. } => format!("host {host} may run out of memory or disk space"),
             Event::Unknown => "a later version has recorded something".into(),
         }
     }
@@ -70,6 +71,7 @@ impl Event {
             | Event::ServiceDown { why }
             | Event::GuestClock { why }
             | Event::GuestRestart { why }
+            | Event::Shortage { why }
             | Event::BackupFailed { why } => why.to_string(),
             Event::DiskFull { free_bytes } => format!("{} MiB are free", free_bytes >> 20),
             Event::QuorumLost { misses } if !misses.is_empty() => {
@@ -109,6 +111,7 @@ impl Event {
             Event::ServiceDown { .. } => "the guest's service is no longer down".into(),
             Event::GuestClock { .. } => "the guest's clock is no longer wrong".into(),
             Event::GuestPanic { .. } => "the guest's crash is over".into(),
+            Event::Shortage { .. } => format!("host {host} no longer reports a shortage"),
             Event::BackupFailed { .. } => "backups work again".into(),
             Event::BackupOverdue { .. } => "no backup is overdue".into(),
             _ => self.headline(host),
@@ -191,6 +194,10 @@ impl Event {
             Event::ServiceDown { .. } => (
                 "The service fails on all hosts alike, so no failover helps.",
                 "Look at the guest with `quorate console`; `quorate guest reboot` restarts it.",
+            ),
+            Event::Shortage { .. } => (
+                "The guest pauses when its hosts run out.",
+                "Run `quorate check`; see /usr/share/doc/quorate/how-to/shortages.md.",
             ),
             Event::GuestRestart { .. } => ("Its clients have lost their connections.", "Read the guest's own logs."),
             Event::GuestClock { .. } => (

@@ -1,6 +1,8 @@
 //! What a process asks of its host: the time, the installed versions, text files and certificates, and limits for its threads and children.
 
 pub mod build;
+#[doc(hidden)]
+pub mod claims;
 pub mod clock;
 pub mod confine;
 #[doc(hidden)]

@@ -1,10 +1,12 @@
-//! How much of a file system the guest's history must leave free.
+//! How much of a file system the guest and its history must leave free.
 
 use std::path::Path;
 
 /// A guest writes less between two looks at the space.
 const RESERVE_BYTES_MIN: u64 = 512 << 20;
 const RESERVE_BYTES_MAX: u64 = 8 << 30;
+/// etcd and the commands need less, on a file system of any size.
+const FLOOR_BYTES_MAX: u64 = 512 << 20;
 
 /// Of one file system.
 #[derive(Debug, Clone, Copy)]
@@ -13,6 +15,10 @@ pub struct Space {
     pub free_bytes: u64,
     /// A twentieth of its size, within limits.
     pub reserve_bytes: u64,
+    /// The guest pauses below this: half of the reserve, but at most an eighth of the size.
+    pub floor_bytes: u64,
+    /// How many are free, and how many there are. `None`: the file system makes them as needed.
+    pub inodes: Option<(u64, u64)>,
 }
 
 impl Space {
@@ -20,9 +26,13 @@ impl Space {
     #[must_use]
     pub fn at(path: &Path) -> Option<Space> {
         let disk = nix::sys::statvfs::statvfs(path).ok().filter(|disk| disk.blocks() > 0)?;
+        let bytes = disk.blocks() * disk.fragment_size();
+        let reserve_bytes = (bytes / 20).clamp(RESERVE_BYTES_MIN, RESERVE_BYTES_MAX);
         Some(Space {
             free_bytes: disk.blocks_available() * disk.fragment_size(),
-            reserve_bytes: (disk.blocks() * disk.fragment_size() / 20).clamp(RESERVE_BYTES_MIN, RESERVE_BYTES_MAX),
+            reserve_bytes,
+            floor_bytes: (reserve_bytes / 2).min(FLOOR_BYTES_MAX).min(bytes / 8),
+            inodes: (disk.files() > 0).then(|| (disk.files_available(), disk.files())),
         })
     }
 }

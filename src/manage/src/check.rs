@@ -11,35 +11,35 @@ mod segment;
 mod service;
 
 use std::net::{SocketAddr, TcpStream};
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use crate::change::growth::written_mib;
 use crate::examine::{self, Job, NODE_DISK_MIB_MIN};
 use crate::fate::{REMOVED, fate};
 use crate::install::{check_restored, clear_host};
 use crate::verdict::{Past, judge_on_host};
 use crate::waiting::runtime;
-use quorate_guest::copy::Directory;
-use quorate_guest::files::disks;
-use quorate_guest::settings::{Config, Disk};
+use quorate_guest::settings::Config;
 use quorate_host::space::Space;
+use quorate_membership::budget::{self, Work};
 use quorate_membership::survey::StoreKind;
 use quorate_node::admin::{self, WholeStatus};
+use quorate_node::node::{Sizes, of_host};
 use quorate_node::web::certificate::SelfSigned;
 use quorate_protocol::log::{Entry, Index, LogError};
 use quorate_protocol::replica::Readiness;
 use quorate_recorder::site::Site;
 use quorate_recorder::survey::Seen;
-use quorate_store::etcd::findings::{REPLAY, of_survey};
+use quorate_store::etcd::findings::{REPLAY, of_lack, of_survey};
 use quorate_store::{self as store, Finding, Missing, Verdict};
 
 use super::{Exit, Failure};
 
 /// A peer in the same country answers within this time.
 const DIAL_MAX: Duration = Duration::from_secs(2);
-/// So much of the guest's disks may be in a node's copy twice, until the next checkpoint.
+/// A checkpoint brings no more memory at once, as a rule.
 const CHANGING_MIB: u64 = 1024;
 
 /// All checks of the host of `site`, which has `seen` the others. `time_limit`: for reaching the store.
@@ -173,6 +173,7 @@ fn room(config: &Config, runs: bool) -> Vec<Finding> {
     let mut findings = Vec::new();
     let (guest, has_member) = (&config.cluster.guest, false); // a member runs without the node
     findings.extend((!runs).then(|| examine::memory(Job::Node { guest, has_member })));
+    findings.extend((!runs).then(|| lack_of_space(config)).flatten());
     findings.extend(examine::file_system(&config.state_dir));
     let about = config.state_dir.display().to_string();
     findings.push(match Space::at(&config.state_dir) {
@@ -187,28 +188,22 @@ fn room(config: &Config, runs: bool) -> Vec<Finding> {
     findings
 }
 
-/// What the copy takes now counts as free: it is the guest's data, or history that gives way to that.
+/// What the survey would say if this host's node ran.
+fn lack_of_space(config: &Config) -> Option<Finding> {
+    let sizes = Sizes {
+        memory: config.cluster.ram_bytes() >> 20,
+        disks: written_mib(&config.cluster.guest.disks),
+        ..Sizes::default()
+    };
+    let lacks = budget::lacks(&[(&config.node, &of_host(config, sizes))], Work::Claims);
+    lacks.iter().find(|lack| !lack.resource.is_memory()).map(of_lack)
+}
+
 fn disk(config: &Config, about: &str, space: Space) -> Finding {
-    let copy = std::fs::read_dir(Directory::of(&config.state_dir, &config.cluster.machine).path());
-    let sectors: u64 = copy
-        .into_iter()
-        .flatten()
-        .filter_map(|file| Some(file.ok()?.metadata().ok()?.blocks()))
-        .sum();
-    let (guest, free) = (&config.cluster.guest, space.free_bytes >> 20);
-    let (written, memory, found) = (
-        written_mib(&guest.disks),
-        guest.ram_mb.unwrap_or_default(),
-        format!("{free} MiB free"),
-    );
-    let needed = NODE_DISK_MIB_MIN + written + written.min(CHANGING_MIB) + 2 * memory;
+    let (memory, free) = (config.cluster.ram_bytes() >> 20, space.free_bytes >> 20);
+    let found = format!("{free} MiB free");
     if free < NODE_DISK_MIB_MIN {
         Finding::new(about, found, Verdict::Wrong, "free some disk space")
-    } else if free + (sectors >> 11) < needed {
-        let found =
-            format!("{found}, but the guest may write {written} MiB to its disks, and has {memory} MiB of memory");
-        let remedy = format!("provide {needed} MiB for the node's local copy; the node exits when the disk is full");
-        Finding::new(about, found, Verdict::Look, &remedy)
     } else if free < (space.reserve_bytes >> 20) + memory.min(CHANGING_MIB) {
         let found = format!(
             "{found}; below {} MiB, this host gives earlier checkpoints up",
@@ -223,17 +218,6 @@ fn disk(config: &Config, about: &str, space: Space) -> Finding {
     } else {
         Finding::good(about, found)
     }
-}
-
-/// The most that a guest may write to these disks.
-fn written_mib(disks: &[Disk]) -> u64 {
-    let writable = disks.iter().filter(|disk| !disk.read_only);
-    let most = |disk: &Disk| {
-        let length = disks::contents_of(disk).map_or(0, |contents| contents.bytes().div_ceil(1 << 20));
-        let length = disk.size_mb.unwrap_or(length);
-        disk.written_max_mb.map_or(length, |max| max.min(length))
-    };
-    writable.map(most).sum()
 }
 
 /// The database, the clock beside it, and whether this host has the same guest as the others.

@@ -7,12 +7,16 @@ mod probes;
 mod test;
 
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
 
 use quorate_guest::settings::{Cluster, Guest, Store};
 use quorate_host::mounts::FileSystem;
+use quorate_host::space::Space;
 use quorate_host::tls;
+use quorate_membership::budget::{self, Work};
+use quorate_membership::report::{Resource, Resources, Stock};
 use quorate_membership::version::Version;
 use quorate_store::{Finding, Verdict};
 
@@ -23,11 +27,13 @@ use crate::{Exit, Failure};
 use probes::{Disk, Processor};
 
 /// With less memory beside the guest's, a node cannot start.
-pub const NODE_MEMORY_MIB_MIN: u64 = 200;
+const NODE_MEMORY_MIB_MIN: u64 = 200;
 /// Settings and sockets need little.
 pub const NODE_DISK_MIB_MIN: u64 = 50;
 /// etcd allocates two files of 64 MB for its log, and a host counts only with 256 MiB free.
 const MEMBER_DISK_MIB_MIN: u64 = 400;
+/// Those two files.
+const ETCD_DISK_MIB: u64 = 128;
 /// These four are those of docs/reference/sizing.md.
 const NODE_MEMORY_MIB: u64 = 600;
 const MEMBER_MEMORY_MIB: u64 = 700;
@@ -114,7 +120,13 @@ pub(crate) fn admit(invitation: &Invitation, no_start: bool) -> Result<(), Failu
         Some(cluster) => Job::of_node(cluster, &invitation.node),
         None => return Ok(()),
     };
-    let mut findings = examine(job, &Path::new(STATE).join(machine));
+    let state_dir = Path::new(STATE).join(machine);
+    let mut findings = examine(job, &state_dir);
+    findings.extend(
+        invitation
+            .holdings_mib
+            .and_then(|mib| room_for_copy(job, &state_dir, mib)),
+    );
     // A missing etcd has its own exit code, which the checks of the built-in store give.
     findings.retain(|it| matches!(it.verdict, Verdict::Look | Verdict::Wrong) && it.about != "etcd");
     let refuses = |it: &Finding| it.verdict == Verdict::Wrong && has_systemd() && !no_start;
@@ -132,6 +144,48 @@ pub(crate) fn admit(invitation: &Invitation, no_start: bool) -> Result<(), Failu
     let remedies = Vec::from_iter(faults.iter().map(|it| it.remedy.as_str())).join("; ");
     let what = format!("this host cannot run {machine}: {found}");
     Err(Failure::unchanged(Exit::Config, what, remedies))
+}
+
+/// Says something only if the file system of `state_dir` cannot take so many `mib` of a running machine. A host that has joined before
+/// has some of them already.
+fn room_for_copy(job: Job<'_>, state_dir: &Path, mib: u64) -> Option<Finding> {
+    let (space, sectors) = (state_dir.ancestors().find_map(Space::at)?, sectors_below(state_dir));
+    let resources = Resources {
+        stocks: vec![Stock {
+            resource: Resource::Disk,
+            free: space.free_bytes >> 20,
+            floor: space.floor_bytes >> 20,
+            reclaimable: sectors >> 11,
+            ..Stock::default()
+        }],
+        ..Resources::default()
+    };
+    let work = Work::Files(mib.saturating_add(job.sum(NODE_DISK_MIB_MIN, ETCD_DISK_MIB)));
+    let lack = budget::lacks(&[("it", &resources)], work).pop()?;
+    let remedy = "free some space, or mount a larger disk at /var/lib/quorate";
+    Some(Finding::new(
+        "the guest's data",
+        lack.to_string(),
+        Verdict::Wrong,
+        remedy,
+    ))
+}
+
+fn sectors_below(path: &Path) -> u64 {
+    let of_entry = |entry: std::fs::DirEntry| {
+        let about = entry.metadata().ok()?;
+        Some(if about.is_dir() {
+            sectors_below(&entry.path())
+        } else {
+            about.blocks()
+        })
+    };
+    std::fs::read_dir(path)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .filter_map(of_entry)
+        .sum()
 }
 
 pub fn processor(job: Job<'_>) -> Finding {

@@ -171,6 +171,7 @@ pub fn init(arguments: &NewMachine) -> Result<(), Failure> {
         from: here.clone(),
         cluster: cluster.clone(),
         secrets: secrets.iter().chain(keys.get(node)).cloned().collect(),
+        holdings_mib: None,
     };
     examine::admit(&invitation(&here), arguments.start.no_start)?;
     let prepared = Prepared::new(&invitation(&here))?;

@@ -31,6 +31,7 @@ pub mod rekey;
 pub mod removal;
 pub mod report;
 pub mod restore;
+pub mod room;
 pub mod running;
 #[cfg(test)]
 mod sample;

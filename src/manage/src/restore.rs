@@ -244,6 +244,7 @@ fn install(arguments: &Restore, backups: &Backups, (name, manifest): (&str, &Man
         node: node.to_owned(),
         from: here.clone(),
         cluster: planned.cluster.to_string(),
+        holdings_mib: None,
         secrets: secrets
             .iter()
             .chain(

@@ -6,6 +6,7 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use quorate_membership::budget::Work;
 use quorate_node::admin::{AdminError, Client, Process, ProposalStatus, UpgradeStatus};
 use quorate_protocol::log::{Act, Finding, Step, Version};
 
@@ -122,11 +123,7 @@ impl Upgrade {
                 "is not installed on every ready node",
                 "install its package there, and try again; or run `quorate upgrade --cancel`",
             ),
-            Finding::NoRoom => (
-                Exit::Temporary,
-                "needs memory for a second copy of the guest",
-                "free memory there, and try again",
-            ),
+            Finding::NoRoom => return Some(self.no_room()),
             Finding::Failed => (
                 Exit::Data,
                 "does not run on every ready node",
@@ -139,6 +136,18 @@ impl Upgrade {
             ),
         };
         Some(Failure::new(exit, format!("version {} {what}", self.version), fix))
+    }
+
+    fn no_room(&self) -> Failure {
+        let status = Client::connect(&self.socket).and_then(Client::whole_status);
+        let lacks = status.map_or(Vec::new(), |status| crate::room::lacks(&status, Work::ShadowRun));
+        let details = String::from_iter(lacks.iter().map(|lack| format!("; {lack}")));
+        let what = format!(
+            "version {} needs room for a second copy of the guest{details}",
+            self.version
+        );
+        let remedy = lacks.first().map_or("free memory there", |lack| lack.resource.remedy());
+        Failure::new(Exit::Temporary, what, format!("{remedy}, and try again"))
     }
 
     pub fn cut_over(&self, may_differ: bool) -> Result<(), Failure> {

@@ -10,6 +10,7 @@
 #![forbid(unsafe_code)]
 
 pub mod backlog;
+pub mod budget;
 pub mod change;
 mod controller;
 pub mod health;

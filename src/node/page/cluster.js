@@ -83,6 +83,7 @@ function urgent(status) {
   if (status.has_crashed) return ["The guest has crashed", "bad"];
   if (status.replay && !(status.tolerance?.spare_hosts >= 0)) return ["Replaying the log", "bad"];
   if (status.activity === "stopped") return ["The guest is off", "bad", off?.text];
+  if (trouble("paused")) return ["The guest is paused", "bad", trouble("paused").text];
   return down && ["The service is down", "bad"];
 }
 

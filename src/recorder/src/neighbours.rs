@@ -6,7 +6,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorate_history::request::Neighbour;
+use quorate_host::claims::Claims;
 use quorate_host::durable;
+use quorate_membership::budget;
+use quorate_membership::report::Resource;
+use quorate_membership::survey::Survey;
 use quorate_membership::tolerance::Tolerance;
 
 use crate::files::read_bytes;
@@ -36,6 +40,24 @@ pub(crate) fn own(site: &Site, tolerance: Option<&Tolerance>) -> Neighbour {
 pub(crate) fn tell(own: &Neighbour) -> Option<()> {
     let is_public = |file: &fs::File| file.set_permissions(PermissionsExt::from_mode(0o644));
     durable::replace(&directory()?.join(FILE), &serde_json::to_vec(own).ok()?, is_public).ok()
+}
+
+/// What the guest of `site` may still take by the `survey`. `None`: its node does not say, so it may return for what it has claimed last.
+pub(crate) fn claims(site: &Site, survey: Option<&Survey>) -> Option<Claims> {
+    let hosts = budget::hosts(&survey?.reports);
+    let (_, own) = hosts.iter().find(|(host, _)| *host == site.host)?;
+    let claimed = |resource| own.stock(resource).map_or(0, |stock| stock.claimed);
+    Some(Claims {
+        memory: claimed(Resource::Memory),
+        disk: claimed(Resource::Disk),
+        device: 0,
+    })
+}
+
+/// It looks at the disk, which may hang.
+pub(crate) fn tell_claims(claims: Claims, state_dir: &Path) -> Option<()> {
+    let device = quorate_host::claims::device(state_dir);
+    Claims { device, ..claims }.tell(&directory()?).ok()
 }
 
 pub(crate) fn others() -> Vec<Neighbour> {

@@ -34,6 +34,13 @@ pub(crate) fn view(seen: &Seen, site: &Site, names: &[String]) -> View {
         view.conditions
             .extend(conditions(survey, standing).into_iter().map(of_host));
     }
+    let mut lacks = survey.lacks();
+    lacks.retain(|lack| lack.is_near);
+    lacks.dedup_by(|one, other| one.host == other.host);
+    view.conditions.extend(lacks.iter().map(|lack| {
+        let why = lack.to_string().into();
+        (Some(Text::from(&lack.host)), Event::Shortage { why })
+    }));
     view.knows_guest = survey.nodes.values().any(|state| state.follows());
     view.awaits_service = survey.guest.iter().any(|trouble| match trouble {
         GuestTrouble::Off { by, .. } => *by != OffBy::Operator,
@@ -85,7 +92,7 @@ fn of_guest(trouble: &GuestTrouble) -> Option<Event> {
         GuestTrouble::ServiceDown { check, why } => Some(Event::ServiceDown {
             why: format!("{check}: {why}").into(),
         }),
-        GuestTrouble::ServiceStarts { .. } | GuestTrouble::Unknown => None,
+        GuestTrouble::ServiceStarts { .. } | GuestTrouble::Paused { .. } | GuestTrouble::Unknown => None,
     }
 }
 

@@ -180,6 +180,10 @@ impl Overlay {
         self.clear();
     }
 
+    pub(crate) fn free_all(&mut self) {
+        self.past.garbage.clear();
+    }
+
     pub(crate) fn free_some(&mut self) {
         self.past
             .garbage

@@ -22,6 +22,9 @@ pub(crate) struct ApplyArgs {
     /// Only print the difference
     #[arg(long)]
     dry_run: bool,
+    /// Give the guest more memory or disk space even if a host lacks room for it
+    #[arg(long)]
+    force: bool,
     /// Timeout for each step of the nodes
     #[arg(long, value_name = "SECONDS", value_parser = seconds, default_value = "300")]
     wait: Duration,
@@ -40,6 +43,7 @@ pub(crate) fn apply(arguments: &ApplyArgs, file: PathBuf) -> Result<(), Failure>
     }
     let arguments = ChangeOptions {
         dry_run: arguments.dry_run,
+        force: arguments.force,
         wait: arguments.wait,
         ..ChangeOptions::by(&arguments.operator.key())
     };

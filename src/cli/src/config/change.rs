@@ -17,6 +17,9 @@ pub(crate) struct ChangeArgs {
     /// Only print the difference
     #[arg(long)]
     pub dry_run: bool,
+    /// Give the guest more memory or disk space even if a host lacks room for it
+    #[arg(long)]
+    pub force: bool,
     /// Timeout for each step of the nodes
     #[arg(long, value_name = "SECONDS", value_parser = seconds, default_value = "300")]
     pub wait: Duration,
@@ -33,6 +36,7 @@ impl ChangeArgs {
     pub(crate) fn options(&self) -> ChangeOptions {
         ChangeOptions {
             dry_run: self.dry_run,
+            force: self.force,
             wait: self.wait,
             quiet: self.json,
             socket: self.socket.socket.clone(),

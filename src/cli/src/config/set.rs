@@ -11,9 +11,12 @@ use machine::CpuCount;
 use machine::devices::virtio::mem::BLOCK_BYTES;
 use quorate_guest::settings::{Config, spelling};
 use quorate_manage::change::{Change, ChangeOptions};
-use quorate_manage::examine::NODE_MEMORY_MIB_MIN;
+use quorate_manage::room;
+use quorate_membership::budget::{self, MEMORY_FLOOR, Work};
+use quorate_membership::report::{Resource, Resources, Stock};
 use quorate_node::admin::{Client, MemoryStatus, WholeStatus};
 use quorate_protocol::log::{Act, Size};
+use quorate_protocol::replica::Room;
 use toml::Value;
 
 use crate::admin::SocketArgs;
@@ -55,7 +58,7 @@ pub(crate) fn set(arguments: &SetArgs, node_file: impl Fn() -> Result<PathBuf, F
         status
             .memory
             .as_ref()
-            .is_some_and(|it| check_ram(it, u64::from(mib) << 20, true).is_ok())
+            .is_some_and(|it| check_ram(it, u64::from(mib) << 20).is_ok())
     };
     let plugs_cpus = |count| status.cpus.is_some_and(|it| check_cpus(it, count).is_ok());
     match status.activity != "stopped" || arguments.ram.is_none_or(plugs_ram) && arguments.cpus.is_none_or(plugs_cpus) {
@@ -67,6 +70,7 @@ pub(crate) fn set(arguments: &SetArgs, node_file: impl Fn() -> Result<PathBuf, F
 fn propose(arguments: &SetArgs, node_file: impl FnOnce() -> Result<PathBuf, Failure>) -> Result<(), Failure> {
     let mut options = ChangeOptions::by(&arguments.operator.key());
     (options.socket, options.wait) = (arguments.socket.socket.clone(), options.wait.max(arguments.wait));
+    options.force = arguments.force;
     let mut change = Change::begin(&options, node_file)?;
     let mut wanted = change.present.clone();
     if let Some(Value::Table(guest)) = wanted.0.get_mut("guest") {
@@ -84,7 +88,12 @@ fn hot_plug(arguments: &SetArgs, socket: &Path) -> Result<(), Failure> {
     };
     let ram_bytes = size.ram_mb.map(|mb| u64::from(mb) << 20);
     if let Some(bytes) = ram_bytes {
-        check_ram(&memory(socket)?, bytes, arguments.force)?;
+        let (memory, status) = (memory(socket)?, Client::connect(socket)?.whole_status()?);
+        room::needs_running_guest(&status)?;
+        check_ram(&memory, bytes)?;
+        if !arguments.force {
+            check_room(&memory, &budget::hosts(&status.reports), bytes)?;
+        }
     }
     if let Some(count) = size.cpus {
         check_cpus(cpus(socket)?, count)?;
@@ -175,8 +184,8 @@ fn wait_for_cpus(socket: &Path, count: u8, time_limit: Duration) -> Result<(), F
     }
 }
 
-/// Whether the guest can have so much, and all hosts can give it.
-fn check_ram(memory: &MemoryStatus, bytes: u64, force: bool) -> Result<(), Failure> {
+/// Whether the guest can have so much.
+fn check_ram(memory: &MemoryStatus, bytes: u64) -> Result<(), Failure> {
     let size = memory.size;
     let [mib, min, max, step] = [bytes, size.boot_bytes, size.max_bytes, BLOCK_BYTES].map(|bytes| bytes >> 20);
     if !(min..=max).contains(&mib) || !(mib - min).is_multiple_of(step) {
@@ -187,45 +196,64 @@ fn check_ram(memory: &MemoryStatus, bytes: u64, force: bool) -> Result<(), Failu
             fix,
         ));
     }
-    let lacks = lacks(memory, bytes);
-    // To ask for less than before helps a host that is short.
-    if force || bytes <= size.bytes.max(size.wanted_bytes) || lacks.is_empty() {
-        return Ok(());
-    }
-    Err(Failure::new(
-        Exit::Temporary,
-        format!("the guest cannot get {mib} MiB: {}", lacks.join("; ")),
-        "free memory there, or ask for less; with --force, a node may be killed when the guest fills its memory",
-    ))
+    Ok(())
 }
 
-/// What each host lacks if the guest fills `bytes` of memory.
-fn lacks(memory: &MemoryStatus, bytes: u64) -> Vec<String> {
-    let each = (bytes.saturating_sub(memory.used_bytes) >> 20) + NODE_MEMORY_MIB_MIN;
-    let lacks = memory.hosts.iter().filter_map(|host| {
-        let node = &host.node;
-        let Some(room) = host.room else {
-            return Some(format!("{node} does not report its free memory"));
-        };
-        let rooms = memory.hosts.iter().filter_map(|other| other.room);
-        let nodes = rooms.filter(|other| other.host == room.host).count() as u64;
-        let (place, free, needed) = match room.allowed_bytes.map(|bytes| bytes >> 20) {
-            Some(allowed) if allowed < each => ("in its cgroup".to_owned(), allowed, each),
-            _ if nodes == 1 => ("on its host".to_owned(), room.free_bytes >> 20, each),
-            _ => (
-                format!("on a host with {nodes} nodes"),
-                room.free_bytes >> 20,
-                nodes * each,
-            ),
-        };
-        (free < needed).then(|| {
-            format!(
-                "{node} lacks {} MiB {place} ({free} free, {needed} needed)",
-                needed - free
-            )
+/// Whether all hosts can give the guest so many `bytes`, by what they have `reported`.
+fn check_room(memory: &MemoryStatus, reported: &[(&str, &Resources)], bytes: u64) -> Result<(), Failure> {
+    let (what, had) = (
+        format!("{} MiB", bytes >> 20),
+        memory.size.bytes.max(memory.size.wanted_bytes),
+    );
+    // To ask for less than before helps a host that is short.
+    if bytes <= had {
+        return Ok(());
+    }
+    if let Some(host) = memory.hosts.iter().find(|host| host.room.is_none()) {
+        let what = format!(
+            "the guest cannot get {what}: {} does not report its free memory",
+            host.node
+        );
+        return Err(Failure::new(
+            Exit::Temporary,
+            what,
+            "wait for that host, or add --force",
+        ));
+    }
+    let claimed = had.saturating_sub(memory.used_bytes) >> 20;
+    let old = Vec::from_iter(
+        memory
+            .hosts
+            .iter()
+            .filter_map(|it| Some((&*it.node, of_release(it.room?, claimed)))),
+    );
+    let old = Vec::from_iter(old.iter().map(|(host, resources)| (*host, resources)));
+    let hosts = if reported.is_empty() { &old } else { reported };
+    let refused = room::refuse(&what, &budget::lacks(hosts, Work::MoreMemory((bytes - had) >> 20)));
+    // Releases have had this exit code here.
+    refused.map_err(|it| Failure::new(Exit::Temporary, it.what(), it.fix()))
+}
+
+/// What a node before release 0.5.0 says of its host. Its guest may still fill so many MiB.
+fn of_release(room: Room, claimed: u64) -> Resources {
+    let free = [
+        (Resource::Memory, Some(room.free_bytes)),
+        (Resource::Cgroup, room.allowed_bytes),
+    ];
+    let stock = |(resource, bytes): (Resource, Option<u64>)| {
+        Some(Stock {
+            resource,
+            free: bytes? >> 20,
+            floor: MEMORY_FLOOR,
+            claimed,
+            ..Stock::default()
         })
-    });
-    lacks.collect()
+    };
+    Resources {
+        kernel: room.host,
+        stocks: free.into_iter().filter_map(stock).collect(),
+        ..Resources::default()
+    }
 }
 
 fn wait_for_ram(socket: &Path, bytes: u64, time_limit: Duration) -> Result<(), Failure> {
@@ -254,7 +282,6 @@ fn wait_for_ram(socket: &Path, bytes: u64, time_limit: Duration) -> Result<(), F
 #[cfg(test)]
 mod tests {
     use quorate_node::admin::HostStatus;
-    use quorate_protocol::replica::Room;
 
     use super::*;
 
@@ -276,8 +303,8 @@ mod tests {
             })
         };
         let rooms = [
-            room(1, 1900, None),
-            room(2, 1899, None),
+            room(1, 1892, None),
+            room(2, 1891, None),
             room(3, 3000, None),
             room(3, 3000, Some(900)),
             None,
@@ -286,7 +313,7 @@ mod tests {
             node: name.into(),
             room,
         });
-        let memory = MemoryStatus {
+        let mut memory = MemoryStatus {
             size: machine::RamSize {
                 bytes: 1 << 30,
                 wanted_bytes: 1 << 30,
@@ -296,16 +323,28 @@ mod tests {
             used_bytes: 300 << 20,
             hosts: hosts.collect(),
         };
-        let expected = [
-            "b lacks 1 MiB on its host (1899 free, 1900 needed)",
-            "c lacks 800 MiB on a host with 2 nodes (3000 free, 3800 needed)",
-            "d lacks 1000 MiB in its cgroup (900 free, 1900 needed)",
-            "e does not report its free memory",
+        let refusal =
+            |memory: &MemoryStatus, mib: u64| check_room(memory, &[], mib << 20).map_err(|it| it.what().to_owned());
+        assert!(
+            refusal(&memory, 2000)
+                .unwrap_err()
+                .ends_with("e does not report its free memory")
+        );
+        assert_eq!(refusal(&memory, 512), Ok(()));
+        memory.hosts.pop();
+        let said = refusal(&memory, 2000).unwrap_err();
+        let named = [
+            "a lacks",
+            "b lacks 1 MiB",
+            "c lacks 592 MiB",
+            "d lacks 992 MiB of memory in the node's cgroup",
         ];
-        assert_eq!(lacks(&memory, 2000 << 20), expected);
-        let exit = |mib: u64, force| check_ram(&memory, mib << 20, force).err().map(|failure| failure.exit);
-        assert_eq!(exit(2000, false), Some(Exit::Temporary));
-        assert_eq!([exit(2000, true), exit(512, false)], [None; 2]);
-        assert_eq!([510, 513, 4098].map(|mib| exit(mib, true)), [Some(Exit::Usage); 3]);
+        assert_eq!(
+            named.map(|words| said.contains(words)),
+            [false, true, true, true],
+            "{said}"
+        );
+        let exit = |mib: u64| check_ram(&memory, mib << 20).err().map(|failure| failure.exit);
+        assert_eq!([510, 513, 4098].map(exit), [Some(Exit::Usage); 3]);
     }
 }

@@ -114,6 +114,8 @@ pub(super) struct Chunks {
     waiting: RefCell<BTreeMap<Hash, blake3::Hash>>,
     /// What this process has written.
     pub added_bytes: Cell<u64>,
+    /// A running machine has its files on the same file system.
+    pub is_beside_machine: Cell<bool>,
 }
 
 impl Chunks {
@@ -123,6 +125,7 @@ impl Chunks {
             incoming: directory.join("incoming"),
             waiting: RefCell::default(),
             added_bytes: Cell::new(0),
+            is_beside_machine: Cell::new(false),
         }
     }
 
@@ -154,6 +157,9 @@ impl Chunks {
         let path = self.incoming.join(hex::encode(id));
         let packed =
             zstd::bulk::compress(&[&chunk.list()[..], &chunk.contents].concat(), ZSTD_LEVEL).map_err(at(&path))?;
+        if self.is_beside_machine.get() {
+            medium::spare_machine(&self.incoming)?;
+        }
         self.waiting.borrow_mut().insert(id, medium::write(&path, &packed)?);
         self.added_bytes.update(|bytes| bytes + packed.len() as u64);
         if self.waiting.borrow().len() >= INCOMING_MAX {

@@ -6,6 +6,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
+use quorate_host::space::Space;
 
 use super::{BackupError, at};
 
@@ -20,6 +21,21 @@ pub(super) fn write(path: &Path, bytes: &[u8]) -> Result<blake3::Hash, BackupErr
     write()
         .map_err(|error| at(path)(explain(path, error)))
         .map(|()| blake3::hash(bytes))
+}
+
+/// Fails before a backup in `directory` takes the space that a machine on that file system needs. Earlier checkpoints give way first.
+pub(super) fn spare_machine(directory: &Path) -> Result<(), BackupError> {
+    let least = |space: &Space| (space.reserve_bytes / 4 * 3).min(4 * space.floor_bytes);
+    match Space::at(directory).filter(|space| space.free_bytes < least(space)) {
+        Some(space) => {
+            let what = format!(
+                "the machine needs the last {} MiB of disk space on this file system",
+                least(&space) >> 20
+            );
+            Err(at(directory)(io::Error::new(ErrorKind::StorageFull, what)))
+        }
+        None => Ok(()),
+    }
 }
 
 /// Waits until the medium has the file, and reads it from there.
@@ -43,7 +59,7 @@ fn uncache(file: &File) {
 
 /// SFTP has no word for a full disk.
 fn explain(path: &Path, error: io::Error) -> io::Error {
-    let space = path.parent().and_then(quorate_host::space::Space::at);
+    let space = path.parent().and_then(Space::at);
     match error.kind() != ErrorKind::StorageFull && space.is_some_and(|it| it.free_bytes < super::CHUNK_BYTES) {
         true => io::Error::new(ErrorKind::StorageFull, format!("the file system is full ({error})")),
         false => error,

@@ -127,6 +127,8 @@ impl Backups {
         read: impl Fn(u64),
     ) -> Result<Taken, BackupError> {
         let state_dir = config.state_dir.metadata().map_err(at(&config.state_dir))?;
+        let device = quorate_host::claims::device(&self.path);
+        self.chunks.is_beside_machine.set(device == state_dir.dev());
         let (checks, cluster) = (
             Checks::new(config, false).with_rights(state_dir, of_root),
             &config.cluster,

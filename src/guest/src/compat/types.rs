@@ -98,6 +98,7 @@ conversions! {
     }
     whole {
         cluster: completed(&it.cluster, &it.shared),
+        direct_blocks: true,
     }
     released {
         cluster: it.cluster.into(),

@@ -11,7 +11,7 @@ use quorate_protocol::log::{Entry, Index, Row, StateDigest};
 use quorate_store::{Place, space_number};
 use tracing::debug;
 
-use super::{LocalCopy, PagesInFile, Taken};
+use super::{Flaw, LocalCopy, PagesInFile, Taken};
 use crate::checkpoint::{Draft, Record};
 use crate::state::Guest;
 
@@ -93,11 +93,12 @@ impl Ahead {
         }
         let on_disks = on_disks(copy, &draft.lent);
         let (mut written, mut copied) = (PagesInFile::new(), Vec::new());
-        let mut is_damaged = false;
-        for FrozenPage {
-            number, hash, contents, ..
-        } in memory.flatten().inspect(|page| is_damaged |= page.is_damaged)
-        {
+        let (mut flaw, free_bytes) = (None, copy.free_bytes());
+        for page in memory.flatten() {
+            flaw = flaw.or(page.is_damaged.then_some(Flaw::Damaged));
+            let FrozenPage {
+                number, hash, contents, ..
+            } = page;
             let number = number.cast_signed();
             let earlier = self
                 .written
@@ -113,7 +114,10 @@ impl Ahead {
                 (Some(bytes), None) => {
                     copied.push((place(number, hash), bytes));
                     if copied.len() == COPIED_MAX {
-                        let slots = write(copy, &mut copied, &mut written);
+                        let Some(slots) = write(copy, free_bytes, &mut copied, &mut written) else {
+                            (flaw, written, copied) = (Some(Flaw::Unwritten), PagesInFile::new(), Vec::new());
+                            break;
+                        };
                         goes_on().then_some(())?;
                         if copy.is_listed() {
                             copy.file.uncache(&slots); // no upload reads them
@@ -135,7 +139,7 @@ impl Ahead {
             snapshot: Arc::new(draft),
             row,
             pages,
-            is_damaged,
+            flaw,
             hold: Arc::new(hold),
         })
     }
@@ -171,21 +175,22 @@ fn place(number: i64, hash: [u8; 32]) -> Place {
     }
 }
 
-/// Returns their slots. If the disk is full, these and all further `pages` stay copied, and keeping the checkpoint says so.
-fn write(copy: &LocalCopy, pages: &mut Vec<(Place, Box<[u8]>)>, written: &mut PagesInFile) -> Vec<u32> {
-    let mut numbers = Vec::new();
-    match copy.store(&Vec::from_iter(pages.iter().map(|(_, bytes)| &**bytes))) {
-        Ok(slots) => {
-            numbers.extend(slots.iter().map(Slot::number));
-            copy.offer(pages.iter().map(|(place, _)| place.hash).zip(&slots));
-            written.extend(
-                pages
-                    .drain(..)
-                    .zip(slots)
-                    .map(|((place, _), slot)| (place.number, (place.hash, Arc::new(slot)))),
-            );
-        }
-        Err(error) => debug!(%error, "the guest's memory cannot be written into the node's copy"),
-    }
-    numbers
+/// Returns their slots; `None`: they do not fit. So many bytes were free when the draft began.
+fn write(
+    copy: &LocalCopy,
+    free_bytes: u64,
+    pages: &mut Vec<(Place, Box<[u8]>)>,
+    written: &mut PagesInFile,
+) -> Option<Vec<u32>> {
+    let blocks = Vec::from_iter(pages.iter().map(|(_, bytes)| &**bytes));
+    let stored = copy
+        .find_space(blocks.len(), free_bytes)
+        .and_then(|()| copy.store(&blocks));
+    let failed = |error: &std::io::Error| debug!(%error, "the guest's memory cannot be written into the node's copy");
+    let slots = stored.inspect_err(failed).ok()?;
+    let numbers = slots.iter().map(Slot::number).collect();
+    copy.offer(pages.iter().map(|(place, _)| place.hash).zip(&slots));
+    let slots = pages.drain(..).zip(slots);
+    written.extend(slots.map(|((place, _), slot)| (place.number, (place.hash, Arc::new(slot)))));
+    Some(numbers)
 }

@@ -86,12 +86,8 @@ impl Drafter {
                 let Some(taken) = ahead.finish(&copy, begun, write_back, wait) else {
                     return;
                 };
-                if taken.is_damaged {
-                    tracing::error!(
-                        "a page of the guest has changed by itself, so this node leaves a checkpoint out; check this host's memory"
-                    );
-                }
-                let draft = (uploads && !taken.is_damaged).then(|| Arc::clone(&taken.snapshot));
+                taken.flaw.iter().for_each(|flaw| tracing::error!("{flaw}"));
+                let draft = (uploads && taken.flaw.is_none()).then(|| Arc::clone(&taken.snapshot));
                 let _ = give.send(taken); // the handle outlives this thread
                 *shared.news() = Some(News::Done(draft));
             }
@@ -137,7 +133,7 @@ impl Drafter {
                 Err(RecvTimeoutError::Timeout) => break,
                 taken => {
                     self.is_busy = false;
-                    return Some(taken.expect("the thread for drafts runs")).filter(|taken| !taken.is_damaged);
+                    return Some(taken.expect("the thread for drafts runs")).filter(|taken| taken.flaw.is_none());
                 }
             }
         }

@@ -121,9 +121,22 @@ pub struct Taken {
     row: Row,
     /// Owners of the pages of memory that it has borrowed.
     pages: Arc<PagesInFile>,
-    /// A bit has flipped in one of its pages, so it does not have its digest.
-    is_damaged: bool,
+    /// Why it must not be kept.
+    flaw: Option<Flaw>,
     hold: Arc<Hold>,
+}
+
+/// Why a draft does not have its digest.
+#[derive(Debug, Clone, Copy, thiserror::Error)]
+enum Flaw {
+    #[error(
+        "a page of the guest has changed by itself, so this node leaves a checkpoint out; check this host's memory"
+    )]
+    Damaged,
+    #[error(
+        "the guest's changed memory does not fit on this host's disk, so this node leaves a checkpoint out; free some space"
+    )]
+    Unwritten,
 }
 
 /// Pages of memory by their numbers, with their hashes.
@@ -223,6 +236,9 @@ impl LocalCopy {
 
     /// Puts the blocks of a snapshot on the disk, unless they are there. If this copy is listed, other hosts find them from now on.
     fn prepare(&self, taken: &Taken) -> io::Result<()> {
+        if let Some(flaw @ Flaw::Unwritten) = taken.flaw {
+            return Err(io::Error::new(io::ErrorKind::StorageFull, flaw));
+        }
         let (draft, mut state) = (&*taken.snapshot, self.state());
         if state
             .prepared
@@ -356,6 +372,7 @@ impl LocalCopy {
     /// Together where the slots follow each other.
     fn write(&self, numbers: &[u32], mut blocks: &[&[u8]]) -> io::Result<()> {
         const AT_ONCE: usize = 64;
+        self.check_space(blocks.len(), 0)?;
         let runs = numbers.chunk_by(|number, next| number + 1 == *next);
         for run in runs.flat_map(|run| run.chunks(AT_ONCE)) {
             let (now, later) = blocks.split_at(run.len());

@@ -44,6 +44,8 @@ pub struct Config {
     pub invited_by: Option<String>,
     /// False: it agrees only to settings that its own `cluster.toml` has.
     pub settings_from_log: bool,
+    /// False: the CPU engine uses only portable code, which computes the same.
+    pub direct_blocks: bool,
     /// Where peers connect.
     pub listen: SocketAddr,
     /// Its network devices: one for each of the guest's network cards, in their order.
@@ -243,6 +245,7 @@ pub(super) struct NodeFile {
     key_file: Option<PathBuf>,
     invited_by: Option<Spanned<String>>,
     pub(super) settings_from_log: Option<bool>,
+    direct_blocks: Option<bool>,
     listen: Option<SocketAddr>,
     tap: Spanned<OneOrMore<TapTable>>,
     #[serde(default, rename = "uplink")]
@@ -352,6 +355,7 @@ pub(super) fn resolve(
         key_file: file.key_file.map(|path| source.secret(&path)),
         invited_by: file.invited_by.map(Spanned::into_inner),
         settings_from_log: file.settings_from_log.unwrap_or(true),
+        direct_blocks: file.direct_blocks.unwrap_or(true),
         listen: file.listen.unwrap_or(cluster.node(me).peer),
         taps,
         uplinks: file.uplinks.into_iter().map(Spanned::into_inner).collect(),

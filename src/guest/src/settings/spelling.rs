@@ -51,6 +51,7 @@ const SWITCHES: &[&str] = &[
     "acpi",
     "aware",
     "cluster_info",
+    "direct_blocks",
     "enabled",
     "raw",
     "read_only",

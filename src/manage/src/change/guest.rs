@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::net::IpAddr;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use quorate_guest::files::fetched;
@@ -14,7 +15,6 @@ use quorate_guest::settings::{
 use quorate_guest::state::{DeviceConfig, DeviceConfigError, NetworkConfig};
 use quorate_node::admin::{Client, WholeStatus};
 use quorate_node::lan::{Floating, floating};
-use quorate_node::node::free_bytes;
 use quorate_protocol::log::EncodedDeviceConfig;
 use toml::Value;
 
@@ -51,6 +51,10 @@ pub(super) struct Planned {
     pub loses_files: bool,
     /// The files that are new, by their hashes.
     files: BTreeMap<String, GuestFile>,
+    /// What they take on a disk.
+    pub files_mib: u64,
+    /// What the guest may write to its disks; 0: that does not change.
+    pub written_mib: u64,
     /// How disks and NICs change although no key does.
     pub unapplied: Option<Difference>,
     /// Lines for people.
@@ -78,6 +82,8 @@ pub fn plan(
         is_rebuild: false,
         loses_files: false,
         files: BTreeMap::new(),
+        files_mib: 0,
+        written_mib: 0,
         unapplied: None,
         notes: String::new(),
         refusal: None,
@@ -134,6 +140,7 @@ fn plan_devices(
     let config = Config::with(&host.file, &planned.settings)?;
     let files = judge_on_host(&config, Past::Known(&present))?;
     check_new_addresses(&config, &present)?;
+    planned.written_mib = super::growth::written_mib(&config.cluster.guest.disks);
     let next = files.device_config(&config.cluster, Some(&present));
     if has_same_keys && change.scope == Scope::Devices && (next.says_the_same(&present) || next.continues(&present)) {
         return Ok(());
@@ -296,12 +303,6 @@ impl Planned {
         if from != to {
             self.notes += &format!("the PC's hardware changes from version {from} to version {to}\n");
         }
-        let [from, to] = [before, &self.cluster].map(|it| it.ram_bytes() >> 20);
-        if let Some(free) = free_bytes().map(|bytes| bytes >> 20).filter(|free| to > from + free) {
-            self.notes += &format!(
-                "warning: this host has only {free} MiB free, so its node will be killed if the guest fills {to} MiB\n"
-            );
-        }
         for disk in lost_disks {
             self.notes += &format!("{disk} loses all that the guest has written to it\n");
         }
@@ -312,6 +313,7 @@ impl Planned {
         for path in self.settings.paths().into_iter().filter(|path| is_new(path)) {
             let file = GuestFile::read(&path).map_err(at(&path))?;
             let hash = hex::encode(file.digest);
+            self.files_mib += path.metadata().map_or(0, |about| about.blocks() >> 11);
             names.insert(path, by_hash(&hash, &file.name));
             self.files.insert(hash, file);
         }

@@ -4,6 +4,7 @@ mod blocks;
 pub mod cdrom;
 mod facts;
 pub mod files;
+pub(crate) mod growth;
 mod guest;
 mod majority;
 mod minority;
@@ -43,6 +44,8 @@ const NEW_SECRET: &str = "a node sees new files in secrets/ only after `systemct
 pub struct ChangeOptions {
     /// Only the difference is reported.
     pub dry_run: bool,
+    /// The guest gets more than its hosts have room for.
+    pub force: bool,
     /// The timeout for each step of the nodes.
     pub wait: Duration,
     /// No step is reported.
@@ -57,6 +60,7 @@ impl ChangeOptions {
     pub fn by(operator: &OperatorKey) -> ChangeOptions {
         ChangeOptions {
             dry_run: false,
+            force: false,
             wait: Duration::from_secs(300),
             quiet: false,
             socket: None,
@@ -222,6 +226,7 @@ impl<'a> Change<'a> {
             return Ok(changed);
         }
         planned.refusal.clone().map_or(Ok(()), Err)?;
+        growth::check(self, &status, &planned)?;
         let _offered = self
             .host
             .as_ref()

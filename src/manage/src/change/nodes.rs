@@ -382,6 +382,7 @@ fn invitation(file: &Path, node: &str) -> Result<Invitation, Failure> {
             false => config.shared.on_host(&files.table).to_string(),
         },
         secrets: Vec::new(),
+        holdings_mib: crate::room::holdings_mib(&config),
     };
     for entry in std::fs::read_dir(&secrets).map_err(failed(&secrets))? {
         let path = entry.map_err(failed(&secrets))?.path();

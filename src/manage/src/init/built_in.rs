@@ -187,6 +187,7 @@ pub fn of_witness(as_node: &Invitation, url: &Url) -> Invitation {
             .filter(|(name, _)| name == KEY || Path::new(name) == former_file(KEY.as_ref()))
             .cloned()
             .collect(),
+        holdings_mib: None,
         ..as_node.clone()
     }
 }

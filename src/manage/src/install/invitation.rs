@@ -20,6 +20,7 @@ const ZSTD_LEVEL: i32 = 19;
 pub type Secret = (String, Vec<u8>);
 
 /// A node's settings and secrets. Its text is `quorate1-` and base64url (RFC 4648, section 5) of zstd of postcard, and a checksum.
+/// `holdings_mib` follows the other fields if it is known. Releases before 0.5.0 ignore what follows.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Invitation {
     /// Name of the machine.
@@ -32,6 +33,9 @@ pub struct Invitation {
     pub cluster: String,
     /// Keys and certificates.
     pub secrets: Vec<Secret>,
+    /// The disk space that the new node will fetch: the guest's files, and what the guest has filled.
+    #[serde(skip)]
+    pub holdings_mib: Option<u64>,
 }
 
 /// A text that is no invitation.
@@ -71,7 +75,8 @@ pub struct Invited {
 
 impl fmt::Display for Invitation {
     fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let plain = postcard::to_stdvec(self).map_err(|_| fmt::Error)?;
+        let mut plain = postcard::to_stdvec(self).map_err(|_| fmt::Error)?;
+        plain.extend(self.holdings_mib.iter().flat_map(|mib| mib.to_le_bytes()));
         let mut bytes = zstd::bulk::compress(&plain, ZSTD_LEVEL).map_err(|_| fmt::Error)?;
         bytes.extend_from_slice(&blake3::hash(&plain).as_bytes()[..CHECK_BYTES]);
         write!(to, "{PREFIX}{}", BASE64_URL_SAFE_NO_PAD.encode(bytes))
@@ -91,8 +96,9 @@ impl FromStr for Invitation {
         if !blake3::hash(&plain).as_bytes().starts_with(check) {
             return Err(cut);
         }
-        let invitation: Invitation =
-            postcard::from_bytes(&plain).map_err(|_| InvitationError("it is from a different version of quorate"))?;
+        let (mut invitation, rest) = postcard::take_from_bytes::<Invitation>(&plain)
+            .map_err(|_| InvitationError("it is from a different version of quorate"))?;
+        invitation.holdings_mib = rest.first_chunk().map(|bytes| u64::from_le_bytes(*bytes));
         // They become names of files, written by root.
         let is_name = |name: &str| !name.is_empty() && !name.starts_with('.') && !name.contains('/');
         let names = invitation.secrets.iter().map(|(name, _)| name.as_str());
@@ -126,6 +132,7 @@ mod tests {
             from: "a".to_owned(),
             cluster: "machine = \"door\"\n".repeat(20),
             secrets: vec![("cluster.key".to_owned(), vec![7; 65])],
+            holdings_mib: Some(700),
         }
     }
 

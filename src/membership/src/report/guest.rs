@@ -4,6 +4,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::Resource;
+
 /// Something about the guest that an operator should know. No failover helps, because all nodes have it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "kebab-case")]
@@ -34,6 +36,13 @@ pub enum GuestTrouble {
         /// What the last attempt has found.
         why: String,
     },
+    /// The guest stands still until its hosts have room.
+    Paused {
+        /// Those that have run out.
+        hosts: Vec<String>,
+        /// What the first of them has run out of.
+        resource: Resource,
+    },
     /// One of a later version.
     #[serde(other)]
     Unknown,
@@ -59,7 +68,7 @@ impl GuestTrouble {
             GuestTrouble::Off { .. } => "guest's power",
             GuestTrouble::WrongClock { .. } => "guest's clock",
             GuestTrouble::ServiceStarts { .. } | GuestTrouble::ServiceDown { .. } => "guest's service",
-            GuestTrouble::Unknown => "guest",
+            GuestTrouble::Paused { .. } | GuestTrouble::Unknown => "guest",
         }
     }
 
@@ -78,6 +87,14 @@ impl GuestTrouble {
             GuestTrouble::ServiceStarts { .. } => "wait, or watch the boot with `quorate console`",
             GuestTrouble::ServiceDown { .. } => {
                 "look at the guest with `quorate console`; if the service works, compare [guest.check] with its port and firewall"
+            }
+            GuestTrouble::Paused { resource, .. } if resource.is_memory() => {
+                "free memory there, and the guest goes on; or run `quorate guest stop --force`, and then `quorate guest set --ram` \
+                 with less; see /usr/share/doc/quorate/how-to/shortages.md"
+            }
+            GuestTrouble::Paused { .. } => {
+                "delete files in the file system of /var/lib/quorate there, or run `quorate snapshot delete`, and the guest goes on; \
+                 see /usr/share/doc/quorate/how-to/shortages.md"
             }
             GuestTrouble::Unknown => "run this command with the version that the nodes run",
         }
@@ -104,6 +121,13 @@ impl fmt::Display for GuestTrouble {
             }
             GuestTrouble::ServiceStarts { check } => write!(to, "the guest's service has not answered yet ({check})"),
             GuestTrouble::ServiceDown { check, why } => write!(to, "the guest's service is down ({check}: {why})"),
+            GuestTrouble::Paused { hosts, resource } => {
+                let who = match &hosts[..] {
+                    [others @ .., last] if !others.is_empty() => format!("{} and {last} have", others.join(", ")),
+                    _ => format!("{} has", hosts.concat()),
+                };
+                write!(to, "the guest is paused: {who} run out of {}", resource.name())
+            }
             GuestTrouble::Unknown => to.write_str("a later version has found something"),
         }
     }

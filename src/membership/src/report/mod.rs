@@ -7,6 +7,7 @@ mod blocked;
 mod guest;
 mod member;
 mod node;
+mod resources;
 
 use serde::{Deserialize, Serialize};
 
@@ -14,6 +15,7 @@ pub use blocked::Blocked;
 pub use guest::{GuestTrouble, OffBy, Replay};
 pub use member::{Listener, MemberReport, MemberState, Obstacle, Path, Trouble};
 pub use node::{NodeReport, NodeState};
+pub use resources::{Holdings, Resource, Resources, Shortage, Stock};
 
 /// One host's report.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use quorate_protocol::replica::{Readiness, Room};
+use quorate_protocol::replica::Readiness;
 use serde::{Deserialize, Serialize};
 
-use super::{GuestTrouble, Replay};
+use super::{GuestTrouble, Replay, Resources};
 use crate::health::{Disk, NodeVitals};
 
 /// What a node says of itself, and of the other nodes.
@@ -25,8 +25,11 @@ pub struct NodeReport {
     pub vitals: NodeVitals,
     /// See [`NodeReport::vitals`].
     pub disk: Disk,
-    /// Its free memory, if the guest can grow.
-    pub room: Option<Room>,
+    /// What its host has left. `None`: it has not measured that yet.
+    pub resources: Option<Resources>,
+    /// The CPU engine has crashed in this entry, so the node uses portable code.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub engine_crash: Option<u64>,
     /// For each snapshot, its time according to the log and its real time, in nanoseconds. Only other nodes get them.
     pub snapshots: Vec<(u64, u64)>,
     /// What is wrong with the guest, if the node follows the log.

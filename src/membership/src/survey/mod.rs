@@ -16,6 +16,7 @@ mod test;
 
 use std::collections::BTreeMap;
 
+use crate::budget::{self, Lack, Work};
 use crate::health::HostHealth;
 use crate::report::{GuestTrouble, HostReport, MemberReport, MemberState, NodeState, Trouble};
 use crate::tolerance::{Standing, Tolerance, tolerance};
@@ -54,7 +55,11 @@ impl Survey {
         for standing in &mut standings {
             standing.blocked = paths::blocked_from(&standing.name, (&reports, &health), &nodes);
         }
+        nodes::add_shortages(&mut standings, &reports);
         let (mut tolerance, guest) = (tolerance(store, &standings), nodes::guest(&reports, &nodes));
+        if let Some(pause) = guest.iter().find(|it| matches!(it, GuestTrouble::Paused { .. })) {
+            (tolerance.spare_hosts, tolerance.may_fail, tolerance.summary) = (-1, Vec::new(), pause.to_string());
+        }
         for trouble in guest.iter().filter(|it| matches!(it, GuestTrouble::ServiceDown { .. })) {
             tolerance.summary = format!("{trouble}; {}", tolerance.summary);
         }
@@ -126,6 +131,18 @@ impl Survey {
         self.guest
             .iter()
             .any(|it| matches!(it, GuestTrouble::ServiceDown { .. }))
+    }
+
+    /// Whether the guest stands still until its hosts have room.
+    #[must_use]
+    pub fn waits_for_room(&self) -> bool {
+        self.guest.iter().any(|it| matches!(it, GuestTrouble::Paused { .. }))
+    }
+
+    /// What the hosts would lack if their guests filled all that they may.
+    #[must_use]
+    pub fn lacks(&self) -> Vec<Lack> {
+        budget::lacks(&budget::hosts(&self.reports), Work::Claims)
     }
 
     /// Whether a node replays the log, and all other parts of the hosts work.

@@ -79,6 +79,16 @@ pub(super) fn guest(reports: &[HostReport], states: &BTreeMap<String, NodeState>
     newest.map(|(_, node)| node.guest.clone()).unwrap_or_default()
 }
 
+/// A host that has run out of something cannot keep the guest running for another one.
+pub(super) fn add_shortages(standings: &mut [Standing], reports: &[HostReport]) {
+    for (name, resources) in crate::budget::hosts(reports) {
+        let standing = standings.iter_mut().find(|standing| standing.name == name);
+        if let Some((standing, shortage)) = standing.zip(resources.shortage) {
+            standing.risk = Some(format!("it {shortage}"));
+        }
+    }
+}
+
 fn replay(reports: &[HostReport], host: &str) -> Option<Replay> {
     reports.iter().find(|report| report.host == host)?.node.as_ref()?.replay
 }

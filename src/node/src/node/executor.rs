@@ -160,6 +160,8 @@ pub struct Executor {
     under_way: VecDeque<(Index, u64)>,
     pub(super) drafts: Arc<Progress>,
     pub(super) meter: usage::Meter,
+    /// See [`Crashes::last`].
+    pub(super) crashed_in: Option<u64>,
 }
 
 /// The executor's thread ended by itself.
@@ -199,7 +201,7 @@ impl Executor {
             watchdog_quiet_until: 0,
             meter: usage::Meter::default(),
         };
-        let (yields, meter) = (Yields::default(), work.meter.clone());
+        let (yields, meter, crashed_in) = (Yields::default(), work.meter.clone(), work.warm.crashes.last());
         let (seen, (leave, left)) = (yields.clone(), sync_channel(1));
         let thread = std::thread::Builder::new().name("executor".into()).spawn(move || {
             confine_this_thread();
@@ -213,6 +215,7 @@ impl Executor {
             under_way: VecDeque::new(),
             drafts,
             meter,
+            crashed_in,
         })
     }
 

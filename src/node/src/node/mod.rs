@@ -44,6 +44,7 @@ mod readiness;
 mod refused;
 mod replay;
 mod report;
+mod resources;
 mod room;
 pub mod scheduling;
 mod settings_change;
@@ -93,7 +94,9 @@ use crate::peers::{PeerEvent, PeersHandle};
 pub use error::NodeError;
 pub use hook::check_hooks;
 pub use process::run;
-pub use room::free_bytes;
+pub use resources::free_bytes;
+#[doc(hidden)]
+pub use resources::{Sizes, of_host};
 #[doc(hidden)]
 pub use snapshot_times::snapshot_times_file;
 pub use upgrade::Launch;
@@ -148,6 +151,7 @@ struct Node<L> {
     moving: moving::Moving,
     reporting: report::Reporting,
     replaying: replay::Replaying,
+    room: room::Room,
     statistics: statistics::Statistics,
     /// `None`: no checkpoints.
     uploader: Option<Uploader>,
@@ -202,6 +206,8 @@ enum Stop {
     Trimmed(LogError),
     #[error(transparent)]
     Missing(LogError),
+    #[error("this host {0}")]
+    Short(quorate_membership::report::Shortage),
     #[error("the TAP is gone")]
     Tap,
     #[error("files of the node's copy of the machine were removed")]
@@ -465,8 +471,10 @@ impl<L: Log + Store + Heartbeats> Node<L> {
             self.edges
                 .receive(clock::mono_ns(), queue_left_permille, &mut frames_left)
         } {
-            self.tell(Event::Frame(payload))?;
-            some = true;
+            if !self.room.is_paused() {
+                self.tell(Event::Frame(payload))?;
+                some = true;
+            }
         }
         if some { self.handle(Event::Tick) } else { Ok(()) }
     }
@@ -487,6 +495,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         self.look_at_log();
         self.look_at_networks();
         self.look_at_replay();
+        self.look_at_room()?;
         self.look_at_report();
         self.look_at_events();
         self.look_at_move();

@@ -122,7 +122,7 @@ fn memory<L: Log>(node: &Node<L>, reports: &[HostReport]) -> Option<MemoryStatus
         let report = reports.iter().find(|report| report.host == other.name);
         memory.hosts.push(HostStatus {
             node: other.name.clone(),
-            room: report.and_then(|report| report.node.as_ref()?.room),
+            room: report.and_then(|report| report.node.as_ref()?.resources.as_ref()?.room()),
         });
     }
     Some(memory)

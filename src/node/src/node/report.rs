@@ -9,12 +9,12 @@ use quorate_host::clock;
 use quorate_membership::health::{NodeVitals, host_id};
 use quorate_membership::report::{HostReport, NodeReport, NodeState, add_node};
 use quorate_protocol::log::{Log, NodeId};
-use quorate_protocol::replica::{Mono, Readiness, Role, Room};
+use quorate_protocol::replica::{Mono, Readiness, Role};
 
 use super::executor::Report;
 use super::gauges::{Gauges, Latency, MEASURE_EVERY};
 use super::snapshot_times::SnapshotTimes;
-use super::{Node, overview, room};
+use super::{Node, overview};
 
 /// What a node has told counts for so long.
 const COUNTS: Duration = Duration::from_secs(6);
@@ -30,7 +30,6 @@ pub(super) struct Reporting {
     /// Of the heartbeats.
     pub store: Latency,
     pub snapshot_times: SnapshotTimes,
-    room: Option<Room>,
     /// `None`: the next look tells the others.
     measured_at: Option<Instant>,
     /// The nodes' states and the missing links in the last report to the others.
@@ -43,10 +42,14 @@ impl Reporting {
             gauges: Gauges::start(config.state_dir.clone()),
             store: Latency::default(),
             snapshot_times: SnapshotTimes::of(config),
-            room: None,
             measured_at: None,
             told: Default::default(),
         }
+    }
+
+    /// The next look tells the other nodes.
+    pub(super) fn tell_soon(&mut self) {
+        self.measured_at = None;
     }
 
     pub(super) fn is_space_short(&self) -> bool {
@@ -69,7 +72,6 @@ impl<L: Log> Node<L> {
         );
         if is_due {
             self.reporting.measured_at = Some(Instant::now());
-            self.reporting.room = self.statistics.memory.as_ref().and_then(|_| room::of_this_process());
             let others = Vec::from_iter(self.nodes().filter_map(|node| self.report_of(node)));
             let told = others.iter().flat_map(|report| report.snapshots.iter().copied());
             self.reporting
@@ -137,7 +139,8 @@ impl<L: Log> Node<L> {
             port: self.admin.config().cluster.node(self.me).peer.port(),
             vitals: self.vitals(),
             disk: measured.map(|vitals| vitals.disk).unwrap_or_default(),
-            room: self.reporting.room,
+            resources: self.room.resources(),
+            engine_crash: self.executor.crashed_in,
             snapshots: Vec::new(),
             guest: self.guest_view().map_or(Vec::new(), |view| view.troubles),
             replay: self.replaying.get(),
@@ -146,13 +149,14 @@ impl<L: Log> Node<L> {
 
     /// `None`: the node is not at the log's end, so its guest is of the past.
     pub(super) fn guest_view(&self) -> Option<GuestView> {
-        let view = self
+        let mut view = self
             .executor
             .meter
             .get()
             .view
             .clone()
             .filter(|_| self.is_at_the_end())?;
+        view.troubles.splice(..0, self.pause());
         // The log does not say how much time a fast clock still owes, and learns of an outage only when the hosts have compared clocks.
         let is_fast = self.admin.config().cluster.guest.supervision.catch_up == CatchUp::Fast;
         let host_ahead_ms = self
@@ -197,12 +201,12 @@ impl<L: Log> Node<L> {
         }
     }
 
-    fn nodes(&self) -> impl Iterator<Item = NodeId> {
+    pub(super) fn nodes(&self) -> impl Iterator<Item = NodeId> {
         self.admin.config().cluster.current_nodes().map(|(node, _)| node)
     }
 
     /// What another `node` has lately said over its link.
-    fn report_of(&self, node: NodeId) -> Option<Arc<NodeReport>> {
+    pub(super) fn report_of(&self, node: NodeId) -> Option<Arc<NodeReport>> {
         let (at, report) = self.peers.node_report(node)?;
         (at.elapsed() < COUNTS).then_some(report)
     }

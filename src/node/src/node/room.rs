@@ -1,93 +1,131 @@
-//! How much memory this host has left. The nodes of a guest that can grow report it, so that any of them can show it to
-//! `quorate guest set`. It is advice for an operator: nothing replicated depends on it.
+//! The main loop's part when hosts run out of something: it pauses the guest or steps out, as the budget says.
 
-use std::fs::read_to_string;
-use std::path::Path;
+use quorate_guest::settings::Config;
+use quorate_host::clock;
+use quorate_membership::budget::{Carrier, Course, Pilot};
+use quorate_membership::report::{GuestTrouble, Holdings, NodeState, Resources, Shortage};
+use quorate_protocol::log::{Log, NodeId};
+use quorate_protocol::replica::{Activity, Event};
+use quorate_store::Store;
+use quorate_store::heartbeats::Heartbeats;
+use tracing::{error, info, warn};
 
-use quorate_protocol::replica::Room;
+use super::resources::{Sizes, Watch};
+use super::{Node, Stop, overview};
 
-/// `None`: the kernel does not say.
-pub(super) fn of_this_process() -> Option<Room> {
-    measure(Path::new("/"))
+pub(super) struct Room {
+    watch: Watch,
+    pilot: Pilot,
+    shortage: Option<Shortage>,
+    is_paused: bool,
 }
 
-/// How much more memory this process can get; `None`: the kernel does not say.
-#[must_use]
-pub fn free_bytes() -> Option<u64> {
-    of_this_process().map(|room| room.free_bytes.min(room.allowed_bytes.unwrap_or(u64::MAX)))
-}
-
-/// What the kernel's files below `root` say; `None`: they are hidden.
-fn measure(root: &Path) -> Option<Room> {
-    let boot = read_to_string(root.join("proc/sys/kernel/random/boot_id")).ok()?;
-    Some(Room {
-        host: u32::from_str_radix(boot.get(..8)?, 16).ok()?,
-        free_bytes: (number(&root.join("proc/meminfo"), "MemAvailable:")? << 10) + zfs_cache_bytes(root).unwrap_or(0),
-        allowed_bytes: allowed(root),
-    })
-}
-
-/// What ZFS gives back of its cache (ARC) when programs need memory. `MemAvailable` leaves that out.
-fn zfs_cache_bytes(root: &Path) -> Option<u64> {
-    let table = read_to_string(root.join("proc/spl/kstat/zfs/arcstats")).ok()?;
-    // A row has a name, a type and a value.
-    let value = |name: &str| {
-        let row = table.lines().find_map(|line| line.strip_prefix(name))?;
-        row.split_whitespace().nth(1)?.parse::<u64>().ok()
-    };
-    Some(value("size ")?.saturating_sub(value("c_min ")?))
-}
-
-/// The least that this process's control group, or one above it, may still take (Linux' Documentation/admin-guide/cgroup-v2.rst).
-fn allowed(root: &Path) -> Option<u64> {
-    let groups = read_to_string(root.join("proc/self/cgroup")).ok()?;
-    let own = Path::new(groups.lines().find_map(|line| line.strip_prefix("0::/"))?);
-    let left = own.ancestors().filter_map(|group| {
-        let read = |file, name| number(&root.join("sys/fs/cgroup").join(group).join(file), name);
-        let limit = read("memory.max", "")
-            .into_iter()
-            .chain(read("memory.high", ""))
-            .min()?;
-        // The kernel drops cached files to make room.
-        let cached = read("memory.stat", "active_file ")? + read("memory.stat", "inactive_file ")?;
-        Some(limit.saturating_sub(read("memory.current", "")?.saturating_sub(cached)))
-    });
-    left.min()
-}
-
-/// The number after `name` at the start of a line.
-fn number(file: &Path, name: &str) -> Option<u64> {
-    let text = read_to_string(file).ok()?;
-    let rest = text.lines().find_map(|line| line.strip_prefix(name))?;
-    rest.split_whitespace().next()?.parse().ok()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_host_and_the_tightest_control_group_are_read() {
-        assert!(measure(Path::new("/")).unwrap().free_bytes > 0);
-        let root = tempfile::tempdir().unwrap();
-        let write = |file: &str, text: &str| {
-            let file = root.path().join(file);
-            std::fs::create_dir_all(file.parent().unwrap()).unwrap();
-            std::fs::write(file, text).unwrap();
-            measure(root.path()).map(|room| (room.free_bytes, room.allowed_bytes))
-        };
-        write("proc/sys/kernel/random/boot_id", "5c0ffee5-0000\n");
-        assert_eq!(write("proc/self/cgroup", "0::/a/b\n"), None);
-        write("proc/meminfo", "MemFree: 1 kB\nMemAvailable:    2 kB\n");
-        for group in ["sys/fs/cgroup/a", "sys/fs/cgroup/a/b"] {
-            write(&format!("{group}/memory.stat"), "inactive_file 30\nactive_file 70\n");
-            write(&format!("{group}/memory.current"), "500\n");
-            assert_eq!(write(&format!("{group}/memory.max"), "max\n"), Some((2048, None)));
+impl Room {
+    pub(super) fn new(config: &Config) -> Room {
+        Room {
+            watch: Watch::start(config),
+            pilot: Pilot::default(),
+            shortage: None,
+            is_paused: false,
         }
-        assert_eq!(write("sys/fs/cgroup/a/b/memory.max", "1000\n"), Some((2048, Some(600))));
-        assert_eq!(write("sys/fs/cgroup/a/memory.high", "300\n"), Some((2048, Some(0))));
-        let arc = |size| format!("name  type data\nc_min  4  300\nc_max  4  9000\nsize  4  {size}\nhdr_size  4  7\n");
-        assert_eq!(write("proc/spl/kstat/zfs/arcstats", &arc(1300)), Some((3048, Some(0))));
-        assert_eq!(write("proc/spl/kstat/zfs/arcstats", &arc(200)), Some((2048, Some(0))));
+    }
+
+    pub(super) fn resources(&self) -> Option<Resources> {
+        self.watch.resources()
+    }
+
+    pub(super) fn is_paused(&self) -> bool {
+        self.is_paused
+    }
+}
+
+impl<L: Log> Node<L> {
+    /// Of the guest as it is now.
+    pub(super) fn sizes(&self) -> Sizes {
+        let (statistics, mib) = (&self.statistics, |bytes: u64| bytes.div_ceil(1 << 20));
+        let plugged = statistics
+            .memory
+            .as_ref()
+            .map(|it| it.size.bytes.max(it.size.wanted_bytes));
+        let snapshots = mib(statistics.named_snapshots.iter().map(|it| it.bytes).sum());
+        let written = mib(statistics.disks.iter().map(|disk| disk.written_bytes).sum());
+        Sizes {
+            memory: mib(plugged.unwrap_or_else(|| self.admin.config().cluster.ram_bytes())),
+            disks: statistics.disks.iter().map(|disk| mib(disk.written_bytes_max)).sum(),
+            snapshots,
+            holdings: Holdings {
+                memory: mib(self.executor.meter.get().ram_used_bytes),
+                disks: (!statistics.disks.is_empty()).then_some(written + snapshots),
+            },
+        }
+    }
+
+    fn shortage_of(&self, node: NodeId) -> Option<Shortage> {
+        match node == self.me {
+            true => self.room.shortage,
+            false => self.report_of(node)?.resources.as_ref()?.shortage,
+        }
+    }
+
+    /// What all nodes of the settings can carry.
+    fn carriers(&self) -> Vec<Carrier> {
+        let carrier = |(node, state): (NodeId, NodeState)| Carrier {
+            follows: state.follows(),
+            shortage: self.shortage_of(node).filter(|_| !state.is_unheard()),
+        };
+        overview::states(self).into_iter().map(carrier).collect()
+    }
+
+    /// Why a guest that is on stands still.
+    pub(super) fn pause(&self) -> Option<GuestTrouble> {
+        (self.room.is_paused && self.statistics.activity != Some(Activity::Stopped)).then_some(())?;
+        let short = Vec::from_iter(
+            self.nodes()
+                .filter_map(|node| Some((node, self.shortage_of(node)?.resource))),
+        );
+        let resource = short.first()?.1;
+        let alike = short.iter().filter(|(_, other)| *other == resource);
+        let hosts = alike
+            .map(|(node, _)| self.admin.node_name(*node).into_owned())
+            .collect();
+        Some(GuestTrouble::Paused { hosts, resource })
+    }
+}
+
+impl<L: Log + Store + Heartbeats> Node<L> {
+    pub(super) fn look_at_room(&mut self) -> Result<(), Stop> {
+        let sizes = self.statistics.activity.map(|_| self.sizes());
+        let (shortage, has_news) = self.room.watch.exchange(sizes);
+        if has_news {
+            self.reporting.tell_soon();
+        }
+        if std::mem::replace(&mut self.room.shortage, shortage) != shortage {
+            match shortage {
+                Some(shortage) => warn!("this host {shortage}"),
+                None => info!("this host has room again"),
+            }
+            self.reporting.tell_soon();
+        }
+        let is_any_short = self.nodes().any(|node| self.shortage_of(node).is_some());
+        let carriers = if is_any_short { self.carriers() } else { Vec::new() };
+        let is_paused = match self
+            .room
+            .pilot
+            .choose(shortage, &carriers, clock::mono_ns() / 1_000_000)
+        {
+            Course::StepOut(shortage) => return Err(Stop::Short(shortage)),
+            course => course == Course::Pause,
+        };
+        if std::mem::replace(&mut self.room.is_paused, is_paused) == is_paused {
+            return Ok(());
+        }
+        match self.pause() {
+            Some(pause) => error!("{pause}; {}", pause.remedy()),
+            None if is_paused => {}
+            None => info!("enough hosts have room for the guest"),
+        }
+        self.reporting.tell_soon();
+        self.replica.pause_guest(is_paused);
+        self.handle(Event::Tick)
     }
 }

@@ -3,6 +3,7 @@
 
 mod beginning;
 mod behind;
+mod evidence;
 mod hearsay;
 mod loading;
 mod nics;
@@ -16,14 +17,16 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_guest::checkpoint::{LoadError, evidence};
+use quorate_guest::checkpoint::LoadError;
+use quorate_guest::checkpoint::evidence::Locker;
 use quorate_guest::copy::{Copier, Reached};
 use quorate_guest::settings::Config;
 use quorate_guest::state::{DeviceConfig, Guest, GuestError};
-use quorate_protocol::log::{Entry, Index, Keys, Log, LogError};
+use quorate_membership::report::Shortage;
+use quorate_protocol::log::{Entry, Keys, Log, LogError};
 use quorate_protocol::replica::{Readiness, ReloadCause, Replica, Start, Votes};
 use quorate_store::{AnyLog, Restore};
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{mpsc, watch};
 use tracing::{error, info, warn};
 
 use super::checkpoints::Checkpoints;
@@ -37,7 +40,7 @@ use super::watched::{self, Watched};
 use super::{Node, NodeError, Shutdown, Stop, backend, build as program, check_hooks, drain, health};
 use crate::lan::Beside;
 use crate::node::egress::Sent;
-use crate::node::executor::{Command, RunningGuest};
+use crate::node::executor::RunningGuest;
 use crate::node::refused;
 use behind::Waited;
 use hearsay::{Halt, asking};
@@ -50,8 +53,6 @@ use taps::{Taps, open_taps};
 /// How long a call to the store keeps trying by itself. The replica repeats what failed, so this only bounds how late it
 /// learns of it.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
-/// An evicted node's state is some 100 MB; it must not hold up the end for longer.
-const EVIDENCE_WITHIN: Duration = Duration::from_secs(60);
 /// Time between two attempts to reach the database at start.
 const DATABASE_RETRY: Duration = Duration::from_millis(500);
 /// A node that is told to stop during a handover leaves that to its successor, unless it takes longer: the database may be away.
@@ -73,17 +74,13 @@ pub(super) async fn serve(
             () = super::waiting::for_mounts(&config) => {}
         }
     }
-    quorate_guest::copy::make_room(&config);
-    settings::record_launch(&config, predecessor.is_some());
-    check_hooks(&config.hooks)?;
-    let named = config.cluster.web.as_ref().filter(|web| web.certificate.is_some());
-    named.map(crate::web::acceptor).transpose()?;
+    check_host(&config, predecessor.is_some())?;
     let mut setup = tokio::select! {
         Some(_) = shutdown.recv() => return Ok(None),
         setup = NodeSetup::first(config, line) => setup?,
     };
-    let (mut before, mut again, mut drain) = (None, false, drain::Drain::new());
-    let mut left = None;
+    tokio::spawn(Locker::of(&setup.config).expire());
+    let (mut before, mut again, mut drain, mut left) = (None, false, drain::Drain::new(), None);
     let mut next = match predecessor {
         Some(predecessor) => Some(succession::succeed(&setup, predecessor).await?),
         None => None,
@@ -120,6 +117,10 @@ pub(super) async fn serve(
                 error!("the database has lost the machine: {why}");
                 left = warm.map(|warm| Left::of_missing(*warm));
             }
+            Ended::Short(shortage) => tokio::select! {
+                Some(_) = shutdown.recv() => return Ok(None),
+                () = super::waiting::for_room(&setup.config, shortage) => {}
+            },
             Ended::TapGone => error!("the TAP was removed: waiting for it"),
             Ended::CopyRemoved => error!("files of this node's copy were removed: loading the machine again"),
             Ended::OtherBuild(node) => {
@@ -129,6 +130,16 @@ pub(super) async fn serve(
         again = true;
         watched::wait_for("loading the last agreed state again");
     }
+}
+
+/// What needs no database. `is_successor`: another process is the node so far.
+fn check_host(config: &Config, is_successor: bool) -> Result<(), NodeError> {
+    quorate_guest::copy::make_room(config);
+    settings::record_launch(config, is_successor);
+    check_hooks(&config.hooks)?;
+    let named = config.cluster.web.as_ref().filter(|web| web.certificate.is_some());
+    named.map(crate::web::acceptor).transpose()?;
+    Ok(())
 }
 
 /// Opens the TAPs, and gets the guest. `again`: this process has been the node before, and has perhaps `left` one. `None`: the node
@@ -237,6 +248,8 @@ enum Ended {
     Reload(ReloadCause, Option<Box<RunningGuest>>),
     /// The database does not have the machine any more.
     Missing(LogError, Option<Box<RunningGuest>>),
+    /// Its host has run out of something, and the other nodes go on.
+    Short(Shortage),
     /// Somebody removed its TAP.
     TapGone,
     /// Or files of its copy.
@@ -313,7 +326,7 @@ async fn run_once(
     drop(stop);
     if let Err(Stop::Evicted(index)) = result {
         node.readiness(Readiness::Evicted); // silent, and no carrier, however it was found
-        leave_evidence(config, &mut node, index).await;
+        evidence::leave(config, &mut node, index).await;
     }
     node.gate.set_ready(false);
     node.set_carrier(false);
@@ -331,6 +344,7 @@ fn ended(result: Result<(), Stop>, warm: Option<Box<RunningGuest>>) -> Result<En
         Ok(()) | Err(Stop::Cutover) => Ok(Ended::Told),
         Err(Stop::Reload(cause)) => Ok(Ended::Reload(cause, warm)),
         Err(Stop::Missing(why)) => Ok(Ended::Missing(why, warm)),
+        Err(Stop::Short(shortage)) => Ok(Ended::Short(shortage)),
         Err(Stop::Tap) => Ok(Ended::TapGone),
         Err(Stop::CopyRemoved) => Ok(Ended::CopyRemoved),
         Err(Stop::OtherBuild(node)) => Ok(Ended::OtherBuild(node)),
@@ -375,24 +389,6 @@ fn agreed_settings(config: &Config, guest: &Guest) -> Result<Config, GuestError>
         config.cluster.follow_networks(device_config);
     }
     Ok(config)
-}
-
-/// An evicted node's state, for `quorate digest diff`. Whatever goes wrong here, the node ends as it would have.
-async fn leave_evidence(config: &Config, node: &mut Node<AnyLog>, index: Index) {
-    let (reply, answer) = oneshot::channel();
-    if node.executor.command(Command::Evidence { reply }).is_err() {
-        return;
-    }
-    let name = evidence::name(&config.cluster.machine, &config.node, index);
-    let kept = async {
-        let draft = answer.await.ok()?;
-        Some(evidence::keep(&config.cluster.store.url(), &name, config.me, &draft).await)
-    };
-    match tokio::time::timeout(EVIDENCE_WITHIN, kept).await {
-        Ok(Some(Ok(()))) => info!(name, "this node's state was saved in the database"),
-        Ok(Some(Err(error))) => warn!(%error, "this node's state could not be saved"),
-        Ok(None) | Err(_) => warn!("this node's state could not be saved in time"),
-    }
 }
 
 /// What the database knows at the start.
@@ -517,6 +513,7 @@ async fn open(
         history: Default::default(),
         events: Default::default(),
         replaying: Default::default(),
+        room: super::room::Room::new(config),
         guest_input_at: std::time::Instant::now(),
         look_due: Default::default(),
     })

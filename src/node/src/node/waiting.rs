@@ -1,5 +1,5 @@
-//! Waits for what a host may get only after the node has started: its addresses (DHCP, a VPN, duplicate address detection), and the file
-//! systems with the node's files. The caller ends the wait when the node is told to stop.
+//! Waits for what a host may get only after the node has started: its addresses (DHCP, a VPN, duplicate address detection), the file
+//! systems with the node's files, and room. The caller ends the wait when the node is told to stop.
 
 use std::io;
 use std::net::{SocketAddr, TcpListener};
@@ -10,8 +10,11 @@ use nix::errno::Errno;
 use quorate_guest::settings::{Config, Store};
 use quorate_history::Text;
 use quorate_host::mounts;
-use tracing::{info, warn};
+use quorate_membership::budget::{self, Work};
+use quorate_membership::report::Shortage;
+use tracing::{error, info, warn};
 
+use super::resources::{self, Sizes};
 use super::{log_id, watched};
 
 const LOOK_EVERY: Duration = Duration::from_millis(200);
@@ -40,6 +43,36 @@ impl ForStore {
         }
         self.since.get_or_insert_with(Instant::now);
         format!("waiting for the database: {}", Text::from(why))
+    }
+}
+
+/// Waits until this host has room again, after a `shortage` for which its node has stepped out. It needs memory for the whole guest, which
+/// may have grown meanwhile.
+pub(super) async fn for_room(config: &Config, shortage: Shortage) {
+    error!("this host {shortage}: its node leaves the guest to the others");
+    let sizes = Sizes {
+        memory: config.cluster.ram_bytes() >> 20,
+        ..Sizes::default()
+    };
+    let work = if shortage.resource.is_memory() {
+        Work::Claims
+    } else {
+        Work::Files(0)
+    };
+    let mut told: Option<String> = None;
+    loop {
+        let (config, resource) = (config.clone(), shortage.resource);
+        let look = move || {
+            quorate_guest::copy::make_room(&config);
+            let lacks = budget::lacks(&[("this host", &resources::of_host(&config, sizes))], work);
+            lacks.into_iter().find(|lack| lack.resource == resource)
+        };
+        let Ok(Some(lack)) = tokio::task::spawn_blocking(look).await else {
+            return info!("this host has room again: the node continues");
+        };
+        watched::busy_for(AFTERWARDS_MAX);
+        watched::wait_for(told.get_or_insert_with(|| format!("waiting for room: {lack}")));
+        tokio::time::sleep(5 * LOOK_EVERY).await;
     }
 }
 

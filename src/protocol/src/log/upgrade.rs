@@ -200,7 +200,7 @@ impl fmt::Display for Finding {
     fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Finding::Missing => to.write_str("not installed"),
-            Finding::NoRoom => to.write_str("no memory for a second copy of the guest"),
+            Finding::NoRoom => to.write_str("no room for a second copy of the guest"),
             Finding::Failed => to.write_str("failed"),
             Finding::OtherSettings => to.write_str("its settings describe other disks or networks"),
             Finding::Declined => to.write_str("it takes settings only from its own files"),

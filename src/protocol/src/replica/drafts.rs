@@ -11,7 +11,7 @@ use super::need::Occasion;
 use super::offers::Offers;
 use super::throttle::Throttle;
 use super::{Mono, Written, ns};
-use crate::log::{Entry, Index, NodeId, Payload};
+use crate::log::{ActRef, Entry, Index, NodeId, Payload};
 
 /// A checkpoint that is not stored after this much agreed time is given up. The next one gets twice as long, by another node: a
 /// first one of gigabytes takes minutes, and a node may not reach the tables.
@@ -32,6 +32,12 @@ pub(super) struct Drafts {
     took_ns: u64,
     /// See [`Event::Part`](super::Event::Part).
     is_parting: bool,
+    /// See [`Replica::pause_guest`](super::Replica::pause_guest).
+    pub is_paused: bool,
+    /// The newest one that was seen during a pause, and when. Agreed time stands still then.
+    seen_in_pause: Option<(Index, Mono)>,
+    /// The newest entry with an operator's command.
+    ordered_last: Index,
     /// Who should store the newest one is not there since then.
     uploader_lost_at: Option<Mono>,
     /// When more of the one at this index was stored last.
@@ -52,6 +58,9 @@ impl Drafts {
             unstored: 0,
             took_ns: 0,
             is_parting: false,
+            is_paused: false,
+            seen_in_pause: None,
+            ordered_last: start,
             uploader_lost_at: None,
             got_on: None,
             ran_last: start,
@@ -66,6 +75,15 @@ impl Drafts {
         self.demand.iter_mut().for_each(|demand| demand.committed(entry));
         if entry.grant.ticks > 0 {
             self.ran_last = entry.index;
+        }
+        let may_free = |act| matches!(act, ActRef::Snapshot(_) | ActRef::Press(_));
+        if entry
+            .inputs
+            .iter()
+            .filter_map(|input| input.payload.act())
+            .any(may_free)
+        {
+            self.ordered_last = entry.index;
         }
     }
 
@@ -174,17 +192,25 @@ impl Drafts {
         }
     }
 
-    /// Whether the last checkpoint is old enough, lacks much of the disks, or will not be stored.
+    /// Whether the last checkpoint is old enough, lacks much of the disks, or will not be stored. During a pause, a checkpoint is what
+    /// frees space, so each change gets one.
     fn is_due(&mut self, context: Context<'_>, every_ns: u64) -> bool {
         let (now, cluster_state) = (context.now, context.cluster_state());
         let Some(last) = cluster_state.requested() else {
             return true;
         };
         let age_ns = context.follower.end().grant.until.0.saturating_sub(last.at.0);
+        let seen = self.seen_in_pause.filter(|(index, _)| *index == last.index);
+        self.seen_in_pause = self.is_paused.then(|| seen.unwrap_or((last.index, now)));
+        // A guest that is off changes nothing, although its time passes.
+        let has_run = self.ran_last > last.index && context.follower.end().grant.ticks == 0;
+        let is_outdated = self.is_paused && (has_run || self.ordered_last > last.index);
         if cluster_state.stored() == Some(last.index) {
             self.uploader_lost_at = None;
-            return age_ns >= every_ns.max(self.interval_ns) || self.throttle.wants_checkpoint(last.index);
+            let is_old = age_ns >= every_ns.max(self.interval_ns);
+            return is_old || is_outdated || self.throttle.wants_checkpoint(last.index);
         }
+        let age_ns = age_ns.max(self.seen_in_pause.map_or(0, |(_, at)| now.since(at)));
         let is_lost = !cluster_state.present().any(|node| node == last.uploader) || !is_there(context, last.uploader);
         // It took over from nobody yet: a node that leaves for a moment comes back.
         let lost_at = is_lost.then(|| self.uploader_lost_at.unwrap_or(now));
@@ -194,6 +220,7 @@ impl Drafts {
             Some(at) if now.since(at) >= UPLOADER_LOST_NS => 0,
             // Not for ever: the node may lie.
             _ if self.got_on.is_some_and(gets_on) => STORED_WITHIN_NS << DOUBLED_MAX,
+            _ if is_outdated => 0,
             _ => every_ns.max(self.storing_ns_max(context.nodes())),
         };
         age_ns >= least_ns

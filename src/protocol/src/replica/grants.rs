@@ -162,7 +162,7 @@ pub enum Purpose {
     Idle,
     /// It stopped for good.
     Stopped,
-    /// No time passes: nobody knows whose state is right, or the last node ends.
+    /// No time passes: nobody knows whose state is right, the last node ends, or the hosts lack room.
     Frozen,
 }
 

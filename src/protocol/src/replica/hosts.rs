@@ -18,6 +18,11 @@ impl Replica {
         self.catch_up = super::clock::Pace::Fast;
     }
 
+    /// While the hosts lack room, it lets no time pass for a guest that is on. Commands and checkpoints still go through the log.
+    pub fn pause_guest(&mut self, is_paused: bool) {
+        self.drafts.is_paused = is_paused;
+    }
+
     pub(super) fn lease_ns(&self) -> u64 {
         context!(self).lease_ns()
     }

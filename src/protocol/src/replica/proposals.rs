@@ -263,7 +263,9 @@ impl Replica {
             self.schedule.wake(room_at);
             return None;
         }
-        let frozen = self.drafts.is_parting() || pipeline.ends_in_split(end.index, self.follower.cluster_state());
+        let is_paused = self.drafts.is_paused && self.work.activity() != Activity::Stopped;
+        let frozen =
+            is_paused || self.drafts.is_parting() || pipeline.ends_in_split(end.index, self.follower.cluster_state());
         let (until, until_max) = (
             pipeline.newest().unwrap_or(end).grant.until,
             pipeline.until_max(end.grant.until),

@@ -43,7 +43,7 @@ pub struct Outlook {
     pub activity: Activity,
     /// The gateway holds answers for the guest.
     pub gateway_pending: bool,
-    /// There is a split, or the last node ends, so no time passes for the guest.
+    /// There is a split, the last node ends, or the hosts lack room, so no time passes for the guest.
     pub frozen: bool,
     /// [`grants::busy_ns`].
     pub busy_ns: u64,

@@ -1,10 +1,12 @@
 //! Shows the recorder how the hosts are, sends its messages, and repeats the history in the log.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use quorate_history::{Event, Line, MINUTE, Severity, Sight};
+use quorate_host::claims::Claims;
 use quorate_host::space::Space;
 use quorate_protocol::log::LogError;
 use quorate_store::notes::Notes;
@@ -28,13 +30,14 @@ const CLOCK_KNOWN_WITHIN: Duration = Duration::from_secs(5);
 /// Returns when this host was removed, or cannot reach its new store: systemd hands keys over only at a start.
 pub(super) async fn look(shared: &Rc<Shared>) -> Result<(), LogError> {
     let (tell, local) = watch::channel(Vec::new());
+    let claims = Cell::new(None);
     tokio::select! {
-        () = look_at_hosts(shared, local) => Ok(()),
-        ended = look_at_disk(shared, tell) => ended,
+        () = look_at_hosts(shared, local, &claims) => Ok(()),
+        ended = look_at_disk(shared, tell, &claims) => ended,
     }
 }
 
-async fn look_at_hosts(shared: &Rc<Shared>, local: watch::Receiver<Vec<Event>>) {
+async fn look_at_hosts(shared: &Rc<Shared>, local: watch::Receiver<Vec<Event>>, claims: &Cell<Option<Claims>>) {
     let (begun, mut used, mut told) = (Instant::now(), None, None);
     while !shared.site().is_removed() {
         let (site, hosts) = (shared.site(), shared.hosts());
@@ -52,6 +55,7 @@ async fn look_at_hosts(shared: &Rc<Shared>, local: watch::Receiver<Vec<Event>>) 
         if let Some(pair) = std::mem::replace(&mut used, usage).zip(usage) {
             shared.graphs.borrow_mut().add(pair.into(), shared.now().real);
         }
+        claims.set(neighbours::claims(&site, seen.survey.as_ref()));
         let own = neighbours::own(&site, seen.tolerance());
         let mut view = view(&seen, &site, &hosts.names);
         shared.verdict.replace(match view.sight {
@@ -86,8 +90,12 @@ async fn look_at_hosts(shared: &Rc<Shared>, local: watch::Receiver<Vec<Event>>) 
     }
 }
 
-/// Finds the conditions of this host's disk, and follows the settings.
-async fn look_at_disk(shared: &Shared, conditions: watch::Sender<Vec<Event>>) -> Result<(), LogError> {
+/// Finds the conditions of this host's disk, tells the other machines the `claims` on it, and follows the settings.
+async fn look_at_disk(
+    shared: &Shared,
+    conditions: watch::Sender<Vec<Event>>,
+    claims: &Cell<Option<Claims>>,
+) -> Result<(), LogError> {
     for round in 0_u64.. {
         let (site, was_full) = (
             Site::clone(&shared.site()),
@@ -98,7 +106,9 @@ async fn look_at_disk(shared: &Shared, conditions: watch::Sender<Vec<Event>>) ->
         );
         // A host that has left or moved seems to be missing.
         let reloads = round.is_multiple_of(4) || !shared.recorder.borrow().unheard(shared.now()).is_empty();
+        let claims = claims.take();
         let read = move || {
+            claims.and_then(|claims| neighbours::tell_claims(claims, &site.state_dir));
             // Old checkpoints fill the disk up to the reserve.
             let full = Space::at(&site.state_dir)
                 .filter(|it| it.free_bytes < it.reserve_bytes / 4 * (2 + u64::from(was_full)));

@@ -1,6 +1,7 @@
 //! A survey as lines of `quorate check`: the verdict, each member, and each path that is not proved.
 
-use quorate_membership::report::{GuestTrouble, MemberReport, MemberState, Obstacle, Trouble};
+use quorate_membership::budget::Lack;
+use quorate_membership::report::{GuestTrouble, MemberReport, MemberState, Obstacle, Resource, Trouble};
 use quorate_membership::survey::{BEHIND_ENTRIES, Blocked, StoreKind, Survey};
 
 use crate::{Finding, Verdict};
@@ -25,13 +26,48 @@ pub fn of_survey(survey: &Survey, machine: &str) -> Vec<Finding> {
     std::iter::once(of_verdict(survey))
         .chain(members)
         .chain(paths)
+        .chain(survey.lacks().iter().map(of_lack))
+        .chain(engine_crashes(survey, machine))
         .chain(survey.guest.iter().map(of_guest))
         .collect()
 }
 
+/// A host has too little for all that its guests may take.
+#[must_use]
+pub fn of_lack(lack: &Lack) -> Finding {
+    let about = match lack.resource {
+        Resource::Cgroup => Resource::Memory.name(),
+        other => other.name(),
+    };
+    let found = match lack.resource {
+        Resource::Inodes => lack.to_string(),
+        Resource::Disk => format!("if the guest fills its disks, {lack}"),
+        _ => format!("if the guest fills its memory, {lack}"),
+    };
+    let remedy = format!("{}; the guest pauses when its hosts run out", lack.resource.remedy());
+    Finding::new(about, found, Verdict::Look, &remedy)
+}
+
+fn engine_crashes(survey: &Survey, machine: &str) -> impl Iterator<Item = Finding> {
+    survey.reports.iter().filter_map(move |report| {
+        let (host, entry) = (&report.host, report.node.as_ref()?.engine_crash?);
+        let found = format!("it has crashed in entry {entry}, so that node uses slower, portable code");
+        let remedy =
+            format!("report this; after the next checkpoint, run `systemctl restart quorate@{machine}` on {host}");
+        Some(Finding::new(
+            &format!("CPU engine on {host}"),
+            found,
+            Verdict::Look,
+            &remedy,
+        ))
+    })
+}
+
 fn of_guest(trouble: &GuestTrouble) -> Finding {
     let verdict = match trouble {
-        GuestTrouble::Off { should_run: true, .. } | GuestTrouble::ServiceDown { .. } => Verdict::Wrong,
+        GuestTrouble::Off { should_run: true, .. } | GuestTrouble::ServiceDown { .. } | GuestTrouble::Paused { .. } => {
+            Verdict::Wrong
+        }
         _ => Verdict::Look,
     };
     Finding::new(trouble.about(), trouble.to_string(), verdict, trouble.remedy())
@@ -46,6 +82,7 @@ fn of_verdict(survey: &Survey) -> Finding {
         ),
         1.. if survey.is_service_down() => (Verdict::Look, "see the line of the guest's service"),
         1.. => (Verdict::Good, ""),
+        _ if survey.waits_for_room() => (Verdict::Look, "see the line of the guest"),
         _ if is_built_in && (survey.spare_votes() < 0 || !survey.has_archive()) => (Verdict::Wrong, RECONNECT),
         _ if survey.waits_only_for_replays() => (Verdict::Look, REPLAY),
         _ if survey.has_moved_member() => (

@@ -1,10 +1,15 @@
-//! Evidence of an evicted node: its whole state, stored in the database as a checkpoint of a separate machine.
+//! Evidence of an evicted node: its whole state, stored as a checkpoint of a separate machine. A small one goes into the database, and a
+//! large one stays on its host.
 //!
 //! `quorate digest diff` compares this state with the state that the log produces. No node ever continues from evidence.
 
 mod diff;
+mod locker;
 
 pub use diff::{Difference, Different, Register};
+pub(crate) use locker::give_way;
+#[doc(hidden)]
+pub use locker::{Locker, STORED_MIB_MAX};
 
 use std::time::Duration;
 
@@ -13,7 +18,7 @@ use quorate_store as store;
 use quorate_store::Missing;
 use quorate_store::checkpoints::{AGREED, Store};
 
-use crate::checkpoint::{Draft, store_draft};
+use crate::checkpoint::{Draft, store_at_pace};
 
 /// How long the database is tried.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -31,8 +36,24 @@ pub fn name(machine: &str, node: &str, index: Index) -> String {
 /// # Errors
 /// The database.
 pub async fn keep(url: &str, name: &str, me: NodeId, draft: &Draft) -> Result<(), LogError> {
+    keep_at_pace(url, name, (me, draft), true).await
+}
+
+/// The same. It pauses between its statements only if the store `is_shared` with the log.
+#[doc(hidden)]
+pub async fn keep_at_pace(
+    url: &str,
+    name: &str,
+    (me, draft): (NodeId, &Draft),
+    is_shared: bool,
+) -> Result<(), LogError> {
     let store = store::open(url, name, TIMEOUT, Missing::Create).await?;
-    if store.agreed().await?.is_empty() && store_draft(&store, me, draft).await? {
+    let rest = async |time: Duration| {
+        if is_shared {
+            tokio::time::sleep(time).await;
+        }
+    };
+    if store.agreed().await?.is_empty() && store_at_pace(&store, me, draft, &rest).await? {
         store.raise(draft.index, AGREED).await?;
     }
     Ok(())

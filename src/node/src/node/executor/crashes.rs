@@ -35,6 +35,8 @@ struct Abstention {
 pub(in crate::node) struct Crashes {
     ahead: Vec<Crash>,
     pub(super) watch: Option<Watch>,
+    /// The settings ask for portable code without any crash.
+    pub(in crate::node) is_always_portable: bool,
     /// This process has let the machine fail.
     abstention: Option<Abstention>,
 }
@@ -59,15 +61,23 @@ impl Crashes {
         Crashes {
             ahead,
             watch: watch.inspect_err(failed).ok(),
-            abstention: None,
+            ..Crashes::default()
         }
+    }
+
+    /// The newest entry in which an earlier process has crashed, if this one has to run that entry again.
+    pub(super) fn last(&self) -> Option<u64> {
+        self.ahead.last().map(|crash| crash.index)
     }
 
     /// `entry` begins. Returns how to apply it.
     pub(super) fn begin(&mut self, entry: &Entry) -> Care {
         let chain = u64::from_le_bytes(*entry.chain.0.first_chunk().expect("a hash is longer"));
         self.watch.iter().for_each(|watch| watch.begin(entry.index.0, chain));
-        let care = care(&self.ahead, entry.index.0, chain);
+        let care = match care(&self.ahead, entry.index.0, chain) {
+            Care::Usual if self.is_always_portable => Care::Portable,
+            care => care,
+        };
         if matches!(care, Care::FailAfter(_)) {
             error!(
                 entry = entry.index.0,
@@ -147,6 +157,15 @@ mod tests {
         ];
         assert_eq!([0, 1, 2, 3, 4].map(|count| care(&all[..count], 9, 7)), expected);
         assert_eq!(care(&all, 10, 7), Care::Portable);
+    }
+
+    #[test]
+    fn the_settings_can_ask_for_portable_code() {
+        let mut crashes = Crashes::default();
+        let entry = Entry::genesis([0; 32], AgreedTime(0));
+        assert_eq!(crashes.begin(&entry), Care::Usual);
+        crashes.is_always_portable = true;
+        assert_eq!(crashes.begin(&entry), Care::Portable);
     }
 
     #[test]

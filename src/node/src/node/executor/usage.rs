@@ -23,6 +23,8 @@ pub(in crate::node) struct Measured {
     pub crashes: CrashWatch,
     /// It is a second old at most.
     pub view: Option<GuestView>,
+    /// The guest's memory that holds something, as old as the view.
+    pub ram_used_bytes: u64,
 }
 
 /// A machine's counters.
@@ -87,7 +89,7 @@ impl Meter {
         measured.note_events(entry.index, outcome, [before, &after], guest);
         let is_news = after.is_off != before.is_off || entry.inputs.iter().any(|it| it.payload.act().is_some());
         if outcome.vote || is_news || measured.view.is_none() {
-            measured.view = Some(guest.view());
+            (measured.view, measured.ram_used_bytes) = (Some(guest.view()), machine.ram_used_bytes());
         }
         // The first entry of a log sets the clock.
         let passed_us = after

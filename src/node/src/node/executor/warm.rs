@@ -208,10 +208,11 @@ impl RunningGuest {
         is_mine: bool,
         record: &mut Record,
     ) -> Option<Arc<Draft>> {
-        // After the final draft, the guest has nothing to wait for.
+        // After the final draft, and during a pause, the guest has nothing to wait for.
         let mut wait = Wait::Briefly;
         if entry.grant.ticks == 0 {
             self.guest.machine_mut().hash_some(usize::MAX);
+            self.guest.machine_mut().free_deleted();
             wait = Wait::UntilDone;
         }
         self.collect(wait);

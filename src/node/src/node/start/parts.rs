@@ -88,6 +88,7 @@ pub(super) fn executor(
 ) -> Result<(Executor, mpsc::UnboundedReceiver<Report>), NodeError> {
     let crashes = config.state_dir.join(format!("{}.crashes", config.cluster.machine));
     warm.crashes = Crashes::open(&crashes, warm.guest.applied());
+    warm.crashes.is_always_portable = !config.direct_blocks;
     let (to, reports) = mpsc::unbounded_channel(); // bounded by the replica: at most 64 entries are handed out ahead
     let (release, report) = (config.cluster.release(), move |report| drop(to.send(report)));
     let executor = Executor::start(config.me, warm, egress, release, viewers.frame_capture(), report);

@@ -26,8 +26,9 @@ use quorate_store::heartbeats::Heartbeats;
 use tracing::{info, warn};
 
 use super::executor::ExecutorGone;
-use super::{Node, Stop, build, free_bytes};
+use super::{Node, Stop, build};
 use crate::admin::{Process, ProposalStatus, Refusal, TriedStatus, UpgradeStatus};
+use quorate_membership::budget::{self, Work};
 
 pub(super) use handover::{Leaving, Successor};
 pub(super) use link::Duties;
@@ -187,10 +188,9 @@ impl<L: Log + Store + Heartbeats> Node<L> {
             finding
         };
         let program = build::installed(version).map_err(|error| refuse(Finding::Missing, &error))?;
-        let used_bytes = self.statistics.memory.as_ref().map(|memory| memory.used_bytes);
-        let ram_bytes = self.admin.config().cluster.ram_bytes().max(used_bytes.unwrap_or(0));
-        if free_bytes().is_some_and(|free| free < ram_bytes) {
-            return Err(refuse(Finding::NoRoom, &Finding::NoRoom));
+        let resources = self.room.resources().unwrap_or_default();
+        if let Some(lack) = budget::lacks(&[("this host", &resources)], Work::ShadowRun).first() {
+            return Err(refuse(Finding::NoRoom, lack));
         }
         info!(%version, "starting a shadow run");
         Successor::start(&program, &self.upgrade.line, self.admin.config(), Some(since))

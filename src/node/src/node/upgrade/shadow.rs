@@ -231,9 +231,11 @@ impl Predecessor {
         };
         // Otherwise all hosts would write their whole copies at the cutover, while the store has to commit a new term.
         copy.write_back_until(cutover).map_err(of_link)?;
-        Shadow::start(RunningGuest::with_copy(guest, copy), end, shadow_since)
-            .map(Some)
-            .map_err(of_link)
+        let mut warm = RunningGuest::with_copy(guest, copy);
+        if !origin.config.direct_blocks {
+            warm.guest.machine_mut().use_portable_code();
+        }
+        Shadow::start(warm, end, shadow_since).map(Some).map_err(of_link)
     }
 
     /// Until the switch, or (`None`) the first difference.

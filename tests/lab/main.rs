@@ -29,6 +29,7 @@ mod procedures;
 mod recovery;
 mod returning;
 mod service;
+mod shortages;
 mod ssh;
 mod verdict;
 mod year;

@@ -39,6 +39,7 @@ mod partly_there;
 mod progress;
 mod reach;
 mod service;
+mod shortage;
 mod shorten;
 mod takeover;
 mod thin;

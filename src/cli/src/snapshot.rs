@@ -79,7 +79,7 @@ pub(super) fn snapshot(command: &Command, config: impl FnOnce() -> Result<Config
     let before = all.iter().find(|it| it.name == name);
     check(verb, name, &all)?;
     if let Command::Create { force, .. } = command {
-        let status = ask_soon("the hosts' room", || Client::connect(&socket)?.whole_status())?;
+        let status = room::fresh_status(&socket)?;
         room::needs_running_guest(&status)?;
         if !force && before.is_none() {
             room::refuse("a snapshot", &room::lacks(&status, Work::Snapshot))?;

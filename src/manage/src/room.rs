@@ -1,13 +1,25 @@
 //! Asks the [budget](quorate_membership::budget) before a command orders work.
 
 use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::time::Duration;
 
 use quorate_guest::settings::Config;
 use quorate_membership::budget::{self, Lack, Work};
 use quorate_membership::report::GuestTrouble;
-use quorate_node::admin::{self, WholeStatus};
+use quorate_node::admin::{self, Client, WholeStatus};
 
+use crate::waiting::ask_soon;
 use crate::{Exit, Failure};
+
+/// By then each node has measured its host, and has told the others of a large change.
+const MEASURED_WITHIN: Duration = Duration::from_millis(800);
+
+/// The status of the node at `socket`, with what the hosts have had left after this call began.
+pub fn fresh_status(socket: &Path) -> Result<WholeStatus, Failure> {
+    std::thread::sleep(MEASURED_WITHIN);
+    ask_soon("what the hosts have left", || Client::connect(socket)?.whole_status())
+}
 
 /// What the hosts in this `status` lack for the `work`. A host that is not heard lacks nothing: it waits for room when it returns.
 pub fn lacks(status: &WholeStatus, work: Work) -> Vec<Lack> {

@@ -88,7 +88,7 @@ fn hot_plug(arguments: &SetArgs, socket: &Path) -> Result<(), Failure> {
     };
     let ram_bytes = size.ram_mb.map(|mb| u64::from(mb) << 20);
     if let Some(bytes) = ram_bytes {
-        let (memory, status) = (memory(socket)?, Client::connect(socket)?.whole_status()?);
+        let (memory, status) = (memory(socket)?, room::fresh_status(socket)?);
         room::needs_running_guest(&status)?;
         check_ram(&memory, bytes)?;
         if !arguments.force {

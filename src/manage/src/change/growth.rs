@@ -38,6 +38,10 @@ pub(super) fn check(change: &Change<'_>, status: &WholeStatus, planned: &Planned
         ("the new files", files, Work::Files(files)),
         ("larger disks", more_disk, Work::MoreDisk(more_disk)),
     ];
-    let mut added = all.into_iter().filter(|(_, mib, _)| *mib > 0);
-    added.try_for_each(|(what, _, work)| room::refuse(what, &room::lacks(status, work)))
+    let mut added = all.into_iter().filter(|(_, mib, _)| *mib > 0).peekable();
+    if added.peek().is_none() {
+        return Ok(());
+    }
+    let status = room::fresh_status(&change.socket)?;
+    added.try_for_each(|(what, _, work)| room::refuse(what, &room::lacks(&status, work)))
 }

@@ -238,6 +238,8 @@ fn the_guest_is_started_checked_and_reset() {
     let count = |event| recorded(&office.lab, "b", event);
     assert_eq!([count("guest-restart"), count("guest-panic")], [1, 0]);
 
+    // Otherwise the next fault belongs to the same incident.
+    office.wait_until_told("service-up");
     drop(office.try_run("poweroff"));
     let status = office.wait_for_status("the guest is off");
     assert!(

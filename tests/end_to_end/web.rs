@@ -551,7 +551,8 @@ fn one_command_turns_the_console_on() {
     };
     lab.fails(0, &["web", "token"], 78, "quorate web enable");
     let taken = inside(&node(2), || std::net::TcpListener::bind("0.0.0.0:8443")).unwrap();
-    lab.fails(1, &["web", "enable"], 78, "if port 8443 is in use there");
+    let named = ["web", "enable", "--port", "8443"];
+    lab.fails(1, &named, 78, "if port 8443 is in use there");
     drop(taken);
     let token = lab.prints(1, &["web", "enable"]);
     let config = quorate_guest::settings::Config::in_force(&lab.cluster.node_directory(1).join("node.toml")).unwrap();

@@ -122,7 +122,7 @@ pub enum DefinitionError {
         mib: u64,
     },
     /// The engine translates the guest's code to the host's, and may not run it.
-    #[error("a policy of this host forbids memory that is both writable and executable")]
+    #[error("a policy of this host forbids executable memory that is not part of a file")]
     Translation,
     /// The board boots something else.
     #[error("the board boots {expected}")]

@@ -31,7 +31,7 @@ use crate::cpu::cortex_m0::CortexM0;
 use crate::cpu::group::Group;
 use crate::cpu::vcpu::Vcpu;
 use crate::cpu::x86_64::X86_64;
-use crate::cpu::{BYTES_PER_TICK, MemoryBlock, Stop, host_bytes_min};
+use crate::cpu::{BYTES_PER_TICK, MemoryBlock, Stop, address_bytes_min};
 use crate::defined::Defined;
 use crate::definition::{self, DefinitionError};
 use crate::devices::DeviceInput;
@@ -98,7 +98,7 @@ impl Machine {
         Self::with_processor(definition, |board, memory| {
             let count = definition.options.cpus.map_or(1, |cpus| cpus.max);
             // Otherwise the engine ends the process without a word that helps.
-            let needed = host_bytes_min(memory, count);
+            let needed = address_bytes_min(memory, count);
             ask_for(needed).map_err(|error| match error.kind() {
                 ErrorKind::PermissionDenied => DefinitionError::Translation,
                 _ => DefinitionError::Memory { mib: needed >> 20 },

@@ -24,6 +24,8 @@ const CMAKE_PROFILE: &str = "Release";
 /// QEMU's source relies on these, and Unicorn's build leaves them out. Without them, what a guest's arithmetic gives when it
 /// overflows would be up to the compiler.
 const DIALECT: &str = "-fwrapv -fno-strict-aliasing";
+/// What distributions give their C code. Translated code keeps no shadow stack and marks no targets, so `-fcf-protection` is left out.
+const HARDENING: &str = "-fstack-protector-strong -fstack-clash-protection -U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=2";
 
 /// Leaves the static library in `out/link` (CMake installs to `out/lib`) and tells cargo to link it. A libunicorn of the
 /// system is never used.
@@ -36,7 +38,7 @@ pub fn libraries(source: &Path, digest: &str, out: &Path) {
         ("compiler", &compiler),
         ("flags", &flags),
         ("target", &env::var("TARGET").expect("cargo sets it")),
-        ("cmake", &format!("{CMAKE_PROFILE} {DEFINES:?} {DIALECT}")),
+        ("cmake", &format!("{CMAKE_PROFILE} {DEFINES:?} {DIALECT} {HARDENING}")),
     ]);
     let link = out.join("link");
     fs::create_dir_all(&link).unwrap_or_else(|error| fail(format_args!("{}: {error}", link.display())));
@@ -95,7 +97,8 @@ fn run_cmake(source: &Path, archs: &str) -> PathBuf {
         ));
     }
     let mut config = cmake::Config::new(source);
-    config.profile(CMAKE_PROFILE).define("UNICORN_ARCH", archs).cflag(DIALECT);
+    config.profile(CMAKE_PROFILE).define("UNICORN_ARCH", archs);
+    config.cflag(DIALECT).cflag(HARDENING);
     // The configure step rewrites headers: with it on each run, everything would be compiled again.
     config.always_configure(false);
     // That step asks pkg-config nothing, but stops if the host lacks the program, and CMake then goes on with an empty header.

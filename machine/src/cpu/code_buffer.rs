@@ -21,6 +21,8 @@ const BYTES_MAX: u64 = 1 << 30;
 /// One part in so many of the memory that this process may use. The guest's memory comes first, and blocks' descriptions need as
 /// much again.
 const SHARE: u64 = 8;
+/// The engine maps the buffer once for writing, and once for running.
+const VIEWS: u64 = 2;
 /// Where the kernel says what a control group may use (Documentation/admin-guide/cgroup-v2.rst).
 const CGROUPS: &str = "/sys/fs/cgroup";
 
@@ -33,6 +35,11 @@ pub fn host_bytes_min(guest: &[MemoryBlock], processors: u8) -> u64 {
     guest.iter().map(|block| block.bytes).sum::<u64>() + u64::from(processors) * (bytes_min(guest) + BYTES_MIN)
 }
 
+/// The addresses that a process needs for [`host_bytes_min`].
+pub(crate) fn address_bytes_min(guest: &[MemoryBlock], processors: u8) -> u64 {
+    host_bytes_min(guest, processors) + u64::from(processors) * (VIEWS - 1) * bytes_min(guest)
+}
+
 /// For this process and each processor of a guest with this memory, in MiB.
 pub(super) fn mebibytes(guest: &[MemoryBlock], processors: u8) -> u16 {
     let allowed = fs::read_to_string("/proc/self/cgroup")
@@ -41,7 +48,7 @@ pub(super) fn mebibytes(guest: &[MemoryBlock], processors: u8) -> u16 {
     let memory = host_bytes().min(allowed.unwrap_or(u64::MAX));
     let least = bytes_min(guest);
     let mut bytes = (memory / SHARE / u64::from(processors)).clamp(least, BYTES_MAX);
-    while bytes > least && ask_for(2 * bytes).is_err() {
+    while bytes > least && ask_for((VIEWS + 1) * bytes).is_err() {
         bytes = least.max(bytes / 2);
     }
     u16::try_from(bytes >> 20).expect("at most 1 GiB")

@@ -44,16 +44,21 @@ pub fn is_zero(page: &[u8]) -> bool {
     page.as_chunks::<32>().0.iter().all(|chunk| *chunk == [0; 32])
 }
 
-/// Checks whether the kernel would reserve this many bytes of memory that is writable and executable. It may refuse if it
+/// Checks whether the kernel would reserve this many bytes of memory, and would run code in shared memory. It may refuse if it
 /// does not overcommit memory, or if this process has a limit.
 ///
 /// # Errors
-/// The kernel's error: `PermissionDenied` if a policy forbids memory that is both writable and executable.
+/// The kernel's error: `PermissionDenied` if a policy forbids code that is not in a file.
 pub fn ask_for(bytes: u64) -> io::Result<()> {
     let bytes = usize::try_from(bytes).map_err(io::Error::other)?;
+    try_mapping(bytes, libc::PROT_WRITE, libc::MAP_PRIVATE)?;
+    try_mapping(host_page_bytes(), libc::PROT_EXEC, libc::MAP_SHARED)
+}
+
+fn try_mapping(bytes: usize, access: libc::c_int, kind: libc::c_int) -> io::Result<()> {
     let (access, kind) = (
-        libc::PROT_READ | libc::PROT_WRITE | libc::PROT_EXEC,
-        libc::MAP_PRIVATE | libc::MAP_ANONYMOUS | libc::MAP_NORESERVE,
+        libc::PROT_READ | access,
+        libc::MAP_ANONYMOUS | libc::MAP_NORESERVE | kind,
     );
     // SAFETY: a mapping of its own, which nobody else knows, and which is given back at once.
     unsafe {

@@ -57,7 +57,7 @@ impl From<GuestError> for Failure {
             GuestError::Network(_) => (Exit::Config, "correct [network] in cluster.toml"),
             GuestError::Machine(DefinitionError::Translation) => (
                 Exit::Permission,
-                "allow executable memory: MemoryDenyWriteExecute=no in the service's unit, execmem in the SELinux policy",
+                "allow executable memory: execmem, and execute on tmpfs files, in the SELinux policy",
             ),
             GuestError::Machine(DefinitionError::NotBuilt { .. }) => {
                 (Exit::Config, "build the whole program: cargo build --release")

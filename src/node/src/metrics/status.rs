@@ -376,7 +376,9 @@ impl Collected {
 
 /// Memory that this process has of the host; 0 if that cannot be read.
 fn resident_bytes() -> u64 {
-    kibibytes("/proc/self/status", "VmRSS:").unwrap_or_default() * 1024
+    let part = |key| kibibytes("/proc/self/status", key).unwrap_or_default() * 1024;
+    // The only shared memory is the engine's code, which is mapped twice.
+    part("VmRSS:").saturating_sub(part("RssShmem:") / 2)
 }
 
 /// The line `key` of a file of proc(5) that has sizes in "kB".

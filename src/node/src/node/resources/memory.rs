@@ -13,7 +13,8 @@ pub(super) fn of_this_process() -> Option<Room> {
 /// The memory of this process that is not backed by a file.
 pub(super) fn resident_bytes() -> u64 {
     let part = |name| number(Path::new("/proc/self/status"), name).unwrap_or(0) << 10;
-    part("RssAnon:") + part("RssShmem:")
+    // The only shared memory is the engine's code, which is mapped twice.
+    part("RssAnon:") + part("RssShmem:") / 2
 }
 
 /// The swap space that the host has left, and that this process may use of it.

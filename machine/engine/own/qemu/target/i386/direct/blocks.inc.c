@@ -111,7 +111,7 @@ static void emit_entry(Block *b)
 
 static void emit_quick(Block *b)
 {
-    b->at = b->start;
+    write_in_line(b, b->start);
     if (b->is_first) {
         compute(b, DO_SUB, WIDE, in(LEFT), b->ticks);
         go(b, X_JCC | IF_L, b->limit);
@@ -220,6 +220,7 @@ static uint8_t *move_rare(Block *b, const uint8_t *from, uint8_t *to)
 uint8_t *direct_emit_part(Block *b, uint8_t *start)
 {
     uint8_t *rare, *end;
+    size_t rare_bytes;
 
     b->start = start;
     for (Insn *insn = b->insns; insn <= last_of(b); insn++) {
@@ -232,22 +233,23 @@ uint8_t *direct_emit_part(Block *b, uint8_t *start)
     emit_quick(b);
     rare = b->at;
     emit_rare(b);
-    rare = move_rare(b, rare, tcg_tb_data_alloc(b->env->uc->tcg_ctx, b->at - rare, 1));
+    rare_bytes = b->at - rare;
+    rare = move_rare(b, rare, write_apart(b, rare_bytes));
     emit_quick(b);
     end = b->at;
-    b->at = rare;
+    write_at(b, rare, rare + rare_bytes);
     emit_rare(b);
     for (int i = 0; b->tb->origin && i < b->count; i++) {
         b->tb->origin->insns[i].careful = b->insns[i].careful - b->tb->origin->entered;
     }
-    return b->at = end;
+    return write_in_line(b, end);
 }
 
 /* Whoever comes to a block has checked only its first page. Unless the second one is still at @ram, the main loop looks for the block. */
 static void guard_second_page(Block *b, tb_page_addr_t ram)
 {
     enum { BYTES_MAX = 80 };
-    uint8_t *const unknown = b->at = tcg_tb_data_alloc(b->env->uc->tcg_ctx, BYTES_MAX, 1), *const block = b->tb->entries[true];
+    uint8_t *const unknown = write_apart(b, BYTES_MAX), *const block = b->tb->entries[true];
 
     load_constant(b, T, b->tb->pc & ~TARGET_PAGE_MASK);
     load_constant(b, A, 0);
@@ -256,5 +258,4 @@ static void guard_second_page(Block *b, tb_page_addr_t ram)
     emit_offset(b, WIDE, T, &(Access){ PAGE, NONE }, TARGET_PAGE_SIZE);
     emit_page_check(b, ram, unknown);
     go(b, X_JMP, block);
-    g_assert(b->at - unknown <= BYTES_MAX);
 }

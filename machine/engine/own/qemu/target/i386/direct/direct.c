@@ -199,7 +199,7 @@ void direct_note_size(CPUX86State *env, int records, size_t bytes)
     }
 }
 
-/* UC_BLOCK_ROOM is free, which is more than any block needs. */
+/* UC_BLOCK_ROOM is free, which is more than any block needs. If one did, out() would end the process. */
 int direct_gen_code(TCGContext *s, TranslationBlock *tb)
 {
     Insn insns[INSNS_MAX];
@@ -223,7 +223,7 @@ int direct_gen_code(TCGContext *s, TranslationBlock *tb)
         count = divide_block(b, parts, blocks);
     }
     if (count == 0 || !parts[0].direct) {
-        tb->entries[true] = b->at = tcg_tb_data_alloc(s, 2 * 5, 1);
+        tb->entries[true] = write_apart(b, 2 * 5);
         go(b, X_CALL, b->stubs->leave);
         go(b, X_JMP, tb->tc.ptr);
     }

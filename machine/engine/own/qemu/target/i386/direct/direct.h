@@ -66,7 +66,7 @@ typedef struct CodePages {
 /* A known block. Its key is its flags and its address in RAM, so it is found again when its process comes back. */
 typedef struct Target {
     uint64_t key;
-    void *code;
+    void *code; /* in the running view */
 } Target;
 
 typedef struct Stubs {
@@ -247,6 +247,7 @@ typedef struct Insn {
 typedef struct Block {
     uint8_t *start; /* of its code */
     uint8_t *at; /* where the next byte goes */
+    const uint8_t *bound; /* of the room that @at is in */
     CPUX86State *env;
     const Stubs *stubs;
     TranslationBlock *tb;

@@ -22,8 +22,31 @@ static inline Operand at(int base, intptr_t displacement)
 #define FIELD(field) at(NONE, (intptr_t)&(field))
 #define FIELD_BY(reg, field) at(reg, (intptr_t)&(field))
 
+/* The next bytes go to @at, and may reach up to @bound. */
+static inline uint8_t *write_at(Block *b, uint8_t *at, const uint8_t *bound)
+{
+    g_assert(at != NULL && at <= bound);
+    b->bound = bound;
+    return b->at = at;
+}
+
+/* Behind the code of earlier blocks, up to the descriptions. */
+static inline uint8_t *write_in_line(Block *b, uint8_t *at)
+{
+    return write_at(b, at, b->env->uc->tcg_ctx->tb_data_ptr);
+}
+
+/* In room of its own among the descriptions. */
+static inline uint8_t *write_apart(Block *b, size_t bytes)
+{
+    uint8_t *at = tcg_tb_data_alloc(b->env->uc->tcg_ctx, bytes, 1);
+
+    return write_at(b, at, at + bytes);
+}
+
 static inline void out(Block *b, uint64_t value, int bytes)
 {
+    g_assert(b->bound - b->at >= bytes);
     memcpy(b->at, &value, bytes);
     b->at += bytes;
 }

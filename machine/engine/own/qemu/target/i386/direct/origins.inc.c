@@ -126,6 +126,7 @@ static Region *make_region(CPUX86State *env, TranslationBlock *tb, uint64_t page
         return NULL;
     }
     region = (Region *)QEMU_ALIGN_PTR_UP(direct->cold.at, 8);
+    g_assert((uint8_t *)&region->members[trace.count] <= direct->cold.end);
     *region = (Region){ code, b.ways, trace.ticks, trace.count, trace.is_loop };
     for (int i = 0; i < trace.count; i++) {
         region->members[i] = (Member){ .region = region, .tb = trace.steps[i].tb };

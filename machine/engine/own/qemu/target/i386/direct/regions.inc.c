@@ -28,6 +28,7 @@ enum { EXITS_MAX = 256, EXIT_BYTES_MAX = 200 + 9 * CPU_NB_REGS };
 typedef struct Builder {
     const Trace *trace;
     uint8_t *cold; /* where the next byte of what is rare goes */
+    const uint8_t *hot_end, *cold_end;
     int exit_count;
     Exit exits[EXITS_MAX];
 } Builder;
@@ -79,12 +80,14 @@ static Block begin_ways(Block *b, const Step *step)
 {
     TranslationBlock *tb = (TranslationBlock *)QEMU_ALIGN_PTR_UP(b->builder->cold, 8);
 
+    g_assert((uint8_t *)(tb + 1) <= b->builder->cold_end);
     *tb = (TranslationBlock){ .pc = step->tb->pc, .flags = step->tb->flags, .tc.ptr = b->start, .page_addr = { step->tb->page_addr[0], -1 },
                               .jmp_reset_offset = { TB_JMP_RESET_OFFSET_INVALID, TB_JMP_RESET_OFFSET_INVALID }, .is_direct = true };
     tb->orig_tb = b->ways;
     b->ways = tb;
     b->builder->cold = (uint8_t *)(tb + 1);
-    return (Block){ .at = b->at, .env = b->env, .stubs = b->stubs, .tb = tb, .ram = tb->page_addr[0], .host_flags = b->host_flags };
+    return (Block){ .at = b->at, .bound = b->bound, .env = b->env, .stubs = b->stubs, .tb = tb, .ram = tb->page_addr[0],
+                    .host_flags = b->host_flags };
 }
 
 /* The end of a block in the page of @step, as @last has it. */
@@ -97,10 +100,10 @@ static void emit_ways(Block *b, const Step *step, Insn last)
     last.immediate -= step->page;
     rare = ways;
     emit_end(&rare, &last);
-    rare.at = b->builder->cold;
+    write_at(&rare, b->builder->cold, b->builder->cold_end);
     emit_unchained(&rare);
     b->builder->cold = rare.at;
-    rare.at = ways.at;
+    write_at(&rare, ways.at, ways.bound);
     rare.host_flags = ways.host_flags;
     emit_end(&rare, &last);
     for (int way = 0; way < 2; way++) {
@@ -184,15 +187,14 @@ static void emit_exits(Block *b)
         const bool is_common = exit->kind == TO_TARGET || (exit->kind == TO_FIND && exit->insn->kind != RETURN);
 
         if (!is_common) {
-            b->at = cold;
+            write_at(b, cold, MIN(cold + EXIT_BYTES_MAX, builder->cold_end));
             builder->cold += has_ways ? EXIT_BYTES_MAX : 0;
         }
         stl_le_p(exit->jump - 4, b->at - exit->jump);
         emit_exit_code(b, exit);
         if (!is_common) {
-            g_assert(b->at - cold <= EXIT_BYTES_MAX);
             builder->cold = has_ways ? builder->cold : b->at;
-            b->at = hot;
+            write_at(b, hot, builder->hot_end);
         }
     }
 }
@@ -287,7 +289,7 @@ static void emit_region_pass(Block *b)
     const Trace *trace = b->builder->trace;
     uint8_t *no_mxcsr = b->builder->cold;
 
-    b->at = b->start;
+    write_at(b, b->start, b->builder->hot_end);
     b->builder->exit_count = 0;
     b->unsaved_flags = NULL;
     b->ways = NULL;
@@ -296,7 +298,7 @@ static void emit_region_pass(Block *b)
     count_round(b);
     add_exit(b, TO_HEAD, b->insns, IF_L, 0);
     if (b->uses_mxcsr) {
-        Block rare = { .at = no_mxcsr };
+        Block rare = { .at = no_mxcsr, .bound = b->builder->cold_end };
 
         compute_byte(b, DO_CMP, FRAME(mxcsr), MXCSR_HOSTS);
         go(b, X_JCC | IF_E, no_mxcsr);
@@ -326,6 +328,8 @@ static uint8_t *emit_region(Block *b, const Trace *trace, Arena *hot, Arena *col
     Builder builder;
 
     builder.trace = trace;
+    builder.hot_end = hot->end;
+    builder.cold_end = cold->end;
     b->builder = &builder;
     b->start = QEMU_ALIGN_PTR_UP(hot->at, 16);
     if (trace->is_loop) {
@@ -342,7 +346,6 @@ static uint8_t *emit_region(Block *b, const Trace *trace, Arena *hot, Arena *col
         }
     }
     emit_exits(b);
-    g_assert(b->at <= hot->end && builder.cold <= cold->end);
     hot->at = b->at;
     cold->at = builder.cold;
     return b->start;

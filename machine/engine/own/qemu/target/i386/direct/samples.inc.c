@@ -74,23 +74,26 @@ static void take_sample(CPUX86State *env, TranslationBlock *tb, uint64_t page)
     sampler->last_page = page;
 }
 
-/* @block or its region has found too little in the counter. Returns where it goes on, or 0 if the counter has reached its limit. */
-static uint64_t run_out(uint64_t block, CPUX86State *env, Frame *frame, Request request)
+/* @tb or its region has found too little in the counter. Returns where it goes on, or NULL if the counter has reached its limit. */
+static void *after_run_out(TranslationBlock *tb, CPUX86State *env, Frame *frame, bool is_region)
 {
-    TranslationBlock *tb = (TranslationBlock *)block;
     UcIcount *icount = env_cpu(env)->uc_icount;
     Sampler *sampler = &env->direct->sampler;
     const uint64_t count = uc_icount_count(icount);
-    const bool is_region = request.word;
 
     if (icount->leaves || icount->end >= icount->limit || count >= icount->limit) {
-        return is_region ? (uintptr_t)tb->tc.ptr : 0;
+        return is_region ? tb->tc.ptr : NULL;
     }
     take_sample(env, tb, frame->page);
     sampler->due = count + (sampler->steps ? 1 : 1 + count * count % JITTER + (env_cpu(env)->eager ? 0 : sampler->period));
     uc_icount_stop_at(icount, count, MIN(icount->limit, sampler->due));
     if (tb->origin && tb->origin->region && (sampler->steps || icount->left < tb->origin->region->ticks)) {
-        return (uintptr_t)tb->tc.ptr;
+        return tb->tc.ptr;
     }
-    return (uintptr_t)tb->entries[true];
+    return tb->entries[true];
+}
+
+static uint64_t run_out(uint64_t block, CPUX86State *env, Frame *frame, Request request)
+{
+    return (uintptr_t)tcg_running(env->uc->tcg_ctx, after_run_out((TranslationBlock *)block, env, frame, request.word));
 }

@@ -109,7 +109,7 @@ static uint64_t find(uint64_t pc, CPUX86State *env, Frame *frame, Request reques
     env->eip = pc;
     frame->page = pc & TARGET_PAGE_MASK;
     code = find_target(env, request.word);
-    return (uintptr_t)(code ? code : env->uc->tcg_ctx->code_gen_epilogue);
+    return (uintptr_t)tcg_running(env->uc->tcg_ctx, code ? code : env->uc->tcg_ctx->code_gen_epilogue);
 }
 
 static inline int bytes_of(Request request)

@@ -115,7 +115,7 @@ static void emit_stubs(Block *b, TCGContext *s, Stubs *stubs)
     const uint8_t *slow_access, *no_access;
     uint8_t *stops;
 
-    b->at = s->direct_stubs;
+    write_at(b, s->direct_stubs, s->direct_stubs + TCG_DIRECT_STUB_BYTES);
     stubs->enter = begin_stub(b);
     call_service(b, enter, 1);
     move_pinned(b, X_LOAD);
@@ -180,7 +180,6 @@ static void emit_stubs(Block *b, TCGContext *s, Stubs *stubs)
     compute(b, DO_OR, WIDE, in(A), TB_EXIT_REQUESTED);
     go(b, X_JMP, stubs->exit);
     emit_find_stubs(b, stubs);
-    g_assert(b->at <= s->direct_stubs + TCG_DIRECT_STUB_BYTES);
 }
 
 static void call_stub(Block *b, const Insn *insn, const uint8_t *stub, Request request)

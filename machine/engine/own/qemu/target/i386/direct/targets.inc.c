@@ -58,7 +58,7 @@ static void forget_target(CPUX86State *env, const TranslationBlock *tb)
     for (int way = 0; tb->entries[true] && way < 2; way++) {
         Target *target = &targets_for(env->direct, key_of(tb))[way];
 
-        if (target->code == tb->entries[true]) {
+        if (target->code == tcg_running(env->uc->tcg_ctx, tb->entries[true])) {
             *target = (Target){ 0 };
         }
     }
@@ -156,7 +156,7 @@ static void *find_target(CPUX86State *env, uintptr_t jump)
     if (set[0].key != key_of(tb)) {
         set[1] = set[0];
     }
-    set[0] = (Target){ key_of(tb), tb->entries[true] };
+    set[0] = (Target){ key_of(tb), tcg_running(env->uc->tcg_ctx, tb->entries[true]) };
     env->direct->has_targets = true;
     if (jump) {
         chain((TranslationBlock *)(jump & ~TB_EXIT_MASK), jump & TB_EXIT_MASK, tb);

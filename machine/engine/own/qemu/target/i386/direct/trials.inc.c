@@ -19,7 +19,7 @@ typedef struct Trial {
 /* The code lies where that of the block is about to. */
 static void run_trial(Block *b, Trial *trial)
 {
-    ((void (*)(Trial *))b->tb->tc.ptr)(trial);
+    ((void (*)(Trial *))tcg_running(b->env->uc->tcg_ctx, b->tb->tc.ptr))(trial);
 }
 
 static void emit_x87_trial(Block *b, const Insn *insn)
@@ -145,7 +145,7 @@ static QEMU_NOINLINE bool agrees(Block *b, const Insn *insn)
     CPUX86State env = { 0 };
 
     direct_release_x87(b->env);
-    b->at = b->tb->tc.ptr;
+    write_in_line(b, b->tb->tc.ptr);
     return (insn->kind == X87 ? x87_agrees : vector_agrees)(b, insn, &env);
 }
 

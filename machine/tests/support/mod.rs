@@ -7,6 +7,7 @@ use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 pub mod bad_guests;
+mod rom;
 pub mod screen_text;
 pub mod script;
 
@@ -191,46 +192,10 @@ pub fn rom(name: &str) -> Option<Definition> {
     static NUMBER: AtomicU32 = AtomicU32::new(0);
     let number = NUMBER.fetch_add(1, Ordering::Relaxed);
     let rom = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{name}-{}-{number}.rom", std::process::id()));
-    let compiled = Command::new("x86_64-linux-gnu-gcc")
-        .args(
-            "-O2 -ffreestanding -nostdlib -nostartfiles -mgeneral-regs-only -mno-red-zone -fno-pic -static".split(' '),
-        )
-        .args("-fno-stack-protector -fno-asynchronous-unwind-tables -Wall -Werror -Wno-array-bounds".split(' '))
-        .args([
-            "-Wl,--no-warn-rwx-segments",
-            "-Wl,--build-id=none",
-            "-Wl,--oformat=binary",
-            "-Wl,-T",
-        ])
-        .arg(folder.join("rom.ld"))
-        .args([folder.join("start.S"), folder.join(format!("{name}.c"))])
-        .arg("-o")
-        .arg(&rom)
-        .output();
-    match compiled {
-        Ok(output) => assert!(
-            output.status.success(),
-            "{name}.c:\n{}",
-            String::from_utf8_lossy(&output.stderr)
-        ),
-        Err(error) => {
-            skip(&format!("x86_64-linux-gnu-gcc: {error} (Debian: gcc-x86-64-linux-gnu)"));
-            return None;
-        }
-    }
-    let firmware = std::fs::read(&rom).unwrap();
-    std::fs::remove_file(&rom).unwrap();
-    Some(Definition {
-        board: "pc-x86-64".into(),
-        boot: Boot::Firmware(firmware),
-        ram_bytes: 64 << 20,
-        macs: vec![[2, 0, 0, 0, 0, 1]],
-        disks: vec![],
-        added: vec![],
-        seed: [5; 32],
-        start: AgreedTime(1_000),
-        options: machine::BoardOptions::default(),
-    })
+    let compiled = rom::compile(&folder, name, &rom);
+    compiled
+        .inspect_err(|error| skip(&format!("x86_64-linux-gnu-gcc: {error} (Debian: gcc-x86-64-linux-gnu)")))
+        .ok()
 }
 
 /// The same ROM with `number` where its program has the `seed` 0x5eed5eed5eed5eed.

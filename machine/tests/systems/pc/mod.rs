@@ -6,6 +6,7 @@ mod costs;
 mod debian;
 mod drivers;
 mod firmware;
+mod fuzzed;
 mod instructions;
 mod programs;
 mod quirks;

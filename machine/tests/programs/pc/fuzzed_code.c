@@ -1,0 +1,119 @@
+// Runs a generated program for ever, with page tables and a timer. Each exception is hashed, and its instruction is skipped.
+// systems/pc/fuzzed/code.rs writes the plan into the ROM, and has the same addresses.
+#include "system.h"
+
+enum { CODE = 0x200000, CODE_BYTES = 0x2000, DATA = 0x210000, DATA_BYTES = 0x20000, FRAME_BYTES = 0x10000, LARGE_PAGE = 0x400000 };
+enum { TIMER = 32, OTHER_SEGMENT = 33 };
+
+volatile struct {
+    u64 mark, seed, cr0, cr4, start, segments[2], pages[32];
+    u8 code[CODE_BYTES], to_next[CODE_BYTES];
+} plan = {0x706c616e706c616e};
+
+struct tables { u64 root[512], pointers[512], directory[512], low[512], arena[512]; };
+#define TABLES ((volatile struct tables *)0x80000)
+#define STATE ((volatile struct { u64 hash, place, segment; } *)0x85000)
+
+// The registers that generated operands take as their base come first.
+struct frame { u64 pointers[8], others[7], vector, error, rip, cs, flags, rsp, ss; };
+
+__asm__(".balign 16\n all_entries:\n"
+        ".set vector, 0\n .rept 34\n .balign 16\n"
+        ".if ((0x27d00 >> vector) & 1) == 0\n push $0\n .endif\n push $vector\n jmp on_any\n"
+        ".set vector, vector + 1\n .endr\n"
+        "on_any: .irp r, ax, cx, dx, 8, 9, 10, 12, bx, bp, si, di, 11, 13, 14, 15\n push %r\\r\n .endr\n"
+        "cld\n mov %rsp, %rdi\n call handle\n"
+        "resume: .irp r, 15, 14, 13, 11, di, si, bp, bx, 12, 10, 9, 8, dx, cx, ax\n pop %r\\r\n .endr\n add $16, %rsp\n iretq\n"
+        "on_syscall: sysretq");
+extern char all_entries[34][16], on_syscall[];
+
+static u64 into_data(u64 value) { return DATA + value % DATA_BYTES; }
+
+static void go_on(struct frame *frame, u64 place)
+{
+    STATE->place = place;
+    frame->rip = CODE + place;
+    frame->cs = plan.segments[STATE->segment];
+    frame->ss = frame->cs & 3 ? 0x2b : 0x10;
+    frame->flags = (frame->flags & 0x40cd5) | 0x202;
+}
+
+__attribute__((used)) void handle(struct frame *frame)
+{
+    u64 hash = STATE->hash + READ(cr2), place = frame->rip - CODE;
+    for (u32 at = 0; at < sizeof *frame / 8; at++) hash = (hash ^ ((u64 *)frame)[at]) * 0x9e3779b97f4a7c15 + (hash >> 32);
+    STATE->hash = hash;
+    if (frame->vector == TIMER) out(0x20, 0x20);
+    if (frame->vector == OTHER_SEGMENT) STATE->segment ^= 1;
+    if (frame->vector == SS || frame->vector == GP || frame->vector == PF) {
+        for (int at = 0; at < 8; at++) frame->pointers[at] = into_data(frame->pointers[at]);
+        frame->rsp = into_data(frame->rsp);
+    }
+    if (place >= CODE_BYTES) place = STATE->place;
+    go_on(frame, plan.to_next[place] ? place + plan.to_next[place] : plan.start);
+}
+
+static void make_memory(void)
+{
+    u64 state = plan.seed;
+    for (u32 at = 0; at < CODE_BYTES / 8; at++) ((volatile u64 *)CODE)[at] = ((volatile u64 *)plan.code)[at];
+    *(volatile u8 *)(CODE + CODE_BYTES) = 0xc3;
+    // Small numbers, pointers, ordinary floating point, and any bits.
+    for (u32 at = 0; at < FRAME_BYTES / 8; at++) {
+        state = state * 6364136223846793005ul + 1442695040888963407ul;
+        u64 kinds[] = {state >> 58, into_data(state >> 32), (state >> 9 & 0x007fffff007fffff) | 0x3f8000003f800000, state};
+        ((volatile u64 *)DATA)[at] = kinds[state >> 40 & 3];
+    }
+}
+
+static void make_tables(void)
+{
+    TABLES->root[0] = (u64)TABLES->pointers | OPEN;
+    TABLES->pointers[0] = (u64)TABLES->directory | OPEN;
+    TABLES->directory[0] = (u64)TABLES->low | PRESENT | WRITABLE;
+    TABLES->directory[1] = (u64)TABLES->arena | OPEN;
+    TABLES->directory[2] = LARGE_PAGE | LARGE | OPEN;
+    for (u32 page = 0; page < 16; page++) {
+        TABLES->low[0x80 + page] = (0x80 + page) << 12 | OPEN;
+        TABLES->low[0xf0 + page] = (0xf0 + page) << 12 | OPEN;
+    }
+    // Three pages of code, the counters of loops, and this table itself.
+    for (u32 page = 0; page < 4; page++) TABLES->arena[page] = (CODE + (page << 12)) | OPEN;
+    TABLES->arena[4] = (u64)TABLES->arena | OPEN;
+    for (u32 page = 16; page < 512; page++) TABLES->arena[page] = plan.pages[(page - 16) % 32];
+    WRITE(cr3, TABLES->root);
+}
+
+int main(void)
+{
+    struct { u16 limit; u64 base; } __attribute__((packed)) table = {sizeof descriptors - 1, (u64)descriptors};
+    struct frame first;
+    u32 features = 0, leaf = 1;
+
+    descriptors[0x48 / 8] = 0x008ffb000000ffff; // ring 3, code of 16 bits
+    task[9] = 0x8c000;
+    __asm__ volatile("lgdt %0\n mov %w1, %%ds\n mov %w1, %%es" : : "m"(table), "r"(0x2b));
+    load_task();
+    for (int vector = 0; vector <= OTHER_SEGMENT; vector++) {
+        set_gate(vector, all_entries[vector]);
+        gates[vector].flags = vector == BP || vector == OTHER_SEGMENT ? 0xee01 : 0x8e01;
+    }
+    load_gates();
+    write_msr(0xc0000081, 0x0023000800000000);
+    write_msr(0xc0000082, (u64)on_syscall);
+    write_msr(0xc0000084, 0x200);
+    __asm__ volatile("cpuid" : "+a"(leaf), "+c"(features) : : "rbx", "rdx");
+    if (features >> 28 & 1) enable_avx();
+    make_memory();
+    make_tables();
+    WRITE(cr0, READ(cr0) | plan.cr0);
+    WRITE(cr4, READ(cr4) ^ plan.cr4);
+    for (int at = 0; at < 8; at++) first.pointers[at] = DATA + at * 0x2000 + (at & 1 ? 0xf80 : 0x400);
+    for (int at = 0; at < 7; at++) first.others[at] = at * (plan.seed + 1);
+    first.rsp = DATA + 0x1f040;
+    first.flags = 0;
+    go_on(&first, plan.start);
+    start_timer(97);
+    __asm__ volatile("mov %0, %%rsp\n jmp resume" : : "r"(&first) : "memory");
+    return 0;
+}

@@ -1,0 +1,47 @@
+//! The targets of `machine/fuzz`, on what they have learned and on seeded bytes.
+
+mod code;
+mod driver;
+mod instruction;
+mod plan;
+mod requests;
+
+use std::path::Path;
+
+use crate::support::{rom, skip};
+
+/// The corpus of `target`, and then some inputs that nobody has chosen.
+fn inputs(target: &str) -> Vec<Vec<u8>> {
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("fuzz/corpus/{target}.txt"));
+    let byte = |digits: &[u8]| u8::from_str_radix(str::from_utf8(digits).unwrap(), 16).unwrap();
+    let text = std::fs::read_to_string(file).unwrap();
+    let learned = text.lines().map(|line| line.as_bytes().chunks(2).map(byte).collect());
+    let seeded = (0..40_u8).map(|seed| {
+        let mut bytes = vec![0; 100 + 20 * usize::from(seed)];
+        blake3::Hasher::new().update(&[seed]).finalize_xof().fill(&mut bytes);
+        bytes
+    });
+    learned.chain(seeded).collect()
+}
+
+#[test]
+fn generated_programs_do_the_same_in_each_kind_of_code() {
+    if !machine::host_lacks_for_v3().is_empty() {
+        return skip("this host has no x86-64-v3, and so no direct blocks");
+    }
+    let Some(program) = rom("fuzzed_code") else { return };
+    let reached = Vec::from_iter(inputs("x86").iter().map(|input| code::compare(&program, input)));
+    println!("{reached:?}");
+    let with_regions = reached
+        .iter()
+        .filter(|it| it.regions > 0 && it.direct_blocks > 0 && it.resets == 0);
+    assert!(with_regions.count() > reached.len() / 2);
+}
+
+#[test]
+fn generated_drivers_harm_only_the_guest() {
+    let Some(program) = rom("fuzzed_driver") else { return };
+    let done = Vec::from_iter(inputs("pc_devices").iter().map(|input| driver::drive(&program, input)));
+    println!("{done:?}");
+    assert!(done.iter().any(|it| it.frames > 0) && done.iter().any(|it| it.disk_bytes > 0));
+}

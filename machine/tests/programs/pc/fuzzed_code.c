@@ -1,4 +1,5 @@
 // Runs a generated program for ever, with page tables and a timer. Each exception is hashed, and its instruction is skipped.
+// One that keeps faulting is removed, so that its loop gets hot.
 // systems/pc/fuzzed/code.rs writes the plan into the ROM, and has the same addresses.
 #include "system.h"
 
@@ -12,7 +13,9 @@ volatile struct {
 
 struct tables { u64 root[512], pointers[512], directory[512], low[512], arena[512]; };
 #define TABLES ((volatile struct tables *)0x80000)
-#define STATE ((volatile struct { u64 hash, place, segment; } *)0x85000)
+#define STATE ((volatile struct { u64 ticks, exceptions, hash, place, segment, least; } *)0x85000)
+
+#define FAULTS_AT ((volatile u8 *)0x86000)
 
 // The registers that generated operands take as their base come first.
 struct frame { u64 pointers[8], others[7], vector, error, rip, cs, flags, rsp, ss; };
@@ -35,7 +38,17 @@ static void go_on(struct frame *frame, u64 place)
     frame->rip = CODE + place;
     frame->cs = plan.segments[STATE->segment];
     frame->ss = frame->cs & 3 ? 0x2b : 0x10;
-    frame->flags = (frame->flags & 0x40cd5) | 0x202;
+    frame->flags = (frame->flags & (frame->vector == TIMER ? 0xcd5 : 0xcd5 | FLAG_AC)) | 0x202;
+}
+
+static u64 behind(u64 place) { return plan.to_next[place] ? place + plan.to_next[place] : plan.start; }
+
+// Nested loops would keep the program from its end. So each tick of the timer pushes it a little further.
+static u64 push_on(u64 place)
+{
+    out(0x20, 0x20);
+    for (int piece = 0; piece < 3; piece++) STATE->least = behind(STATE->least);
+    return place < STATE->least ? STATE->least : place;
 }
 
 __attribute__((used)) void handle(struct frame *frame)
@@ -43,14 +56,18 @@ __attribute__((used)) void handle(struct frame *frame)
     u64 hash = STATE->hash + READ(cr2), place = frame->rip - CODE;
     for (u32 at = 0; at < sizeof *frame / 8; at++) hash = (hash ^ ((u64 *)frame)[at]) * 0x9e3779b97f4a7c15 + (hash >> 32);
     STATE->hash = hash;
-    if (frame->vector == TIMER) out(0x20, 0x20);
+    *(frame->vector == TIMER ? &STATE->ticks : &STATE->exceptions) += 1;
     if (frame->vector == OTHER_SEGMENT) STATE->segment ^= 1;
     if (frame->vector == SS || frame->vector == GP || frame->vector == PF) {
         for (int at = 0; at < 8; at++) frame->pointers[at] = into_data(frame->pointers[at]);
         frame->rsp = into_data(frame->rsp);
     }
-    if (place >= CODE_BYTES) place = STATE->place;
-    go_on(frame, plan.to_next[place] ? place + plan.to_next[place] : plan.start);
+    if (place >= CODE_BYTES) {
+        place = STATE->place;
+    } else if (frame->vector < TIMER && frame->vector != DB && ++FAULTS_AT[place] == 3) {
+        for (u32 at = 0; at < plan.to_next[place]; at++) ((volatile u8 *)CODE)[place + at] = 0x90;
+    }
+    go_on(frame, frame->vector == TIMER ? push_on(place) : behind(place));
 }
 
 static void make_memory(void)
@@ -99,6 +116,7 @@ int main(void)
         gates[vector].flags = vector == BP || vector == OTHER_SEGMENT ? 0xee01 : 0x8e01;
     }
     load_gates();
+    write_msr(0x1b, 0xfee00100); // without the APIC, the timer's interrupts come from the PIC
     write_msr(0xc0000081, 0x0023000800000000);
     write_msr(0xc0000082, (u64)on_syscall);
     write_msr(0xc0000084, 0x200);
@@ -113,7 +131,7 @@ int main(void)
     first.rsp = DATA + 0x1f040;
     first.flags = 0;
     go_on(&first, plan.start);
-    start_timer(97);
+    start_timer(23);
     __asm__ volatile("mov %0, %%rsp\n jmp resume" : : "r"(&first) : "memory");
     return 0;
 }

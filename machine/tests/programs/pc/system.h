@@ -61,7 +61,7 @@ extern char entries[32][16], on_debug[];
         fault.vector; \
     })
 // RBX after the last TRY.
-static u64 result;
+static u64 result __attribute__((unused));
 // The code goes on in ring 3, with these flags. Only an exception leads back.
 #define RING3(flags) "push $0x2b\n push $0x60000\n push $" #flags "\n push $0x33\n push $8f\n iretq\n 8:"
 // The instruction at label 1 raises this exception with this error code.
@@ -71,7 +71,7 @@ static u64 result;
 #define WRITE(name, value) __asm__ volatile("mov %0, %%" #name : : "r"((u64)(value)) : "memory")
 
 #define CHECK(condition) check(condition, __LINE__)
-static __attribute__((noinline)) void check(int good, int line)
+static __attribute__((noinline, unused)) void check(int good, int line)
 {
     if (good) return;
     for (const char *text = "line "; *text; text++) put(*text);

@@ -14,6 +14,7 @@ const RETURN: u32 = CODE + 0x2000;
 const COUNTERS: u32 = CODE + 0x3000;
 const TABLE: u32 = CODE + 0x4000;
 const TABLE_FRAME: u64 = 0x8_4000;
+const STATE: u64 = 0x8_5000;
 const DATA: u32 = 0x21_0000;
 const LARGE_PAGE: u32 = 0x40_0000;
 
@@ -182,7 +183,8 @@ fn assemble(mut all: Vec<Piece>, start: usize) -> [Vec<u8>; 2] {
 pub struct Reached {
     pub direct_blocks: u64,
     pub regions: u64,
-    pub resets: u64,
+    pub timer_ticks: u64,
+    pub exceptions: u64,
 }
 
 /// Panics if the three kinds of code differ, or if the machine fails. `program` is `fuzzed_code`.
@@ -216,7 +218,7 @@ pub fn compare(program: &Definition, data: &[u8]) -> Reached {
     portable.use_portable_code();
     regions.make_regions_eagerly();
     for (number, ticks) in ENTRY_TICKS.into_iter().enumerate() {
-        let entry = entry(portable, Vec::new(), ticks, ticks);
+        let entry = entry(portable, Vec::new(), ticks, 4 * ticks);
         let expected = (
             portable.apply(&entry),
             portable.all_registers(),
@@ -239,9 +241,11 @@ pub fn compare(program: &Definition, data: &[u8]) -> Reached {
             flush: Flush::Translations,
         }));
     }
+    let counter = |address: u64| u64::from_le_bytes(portable.read_memory(address, 8).unwrap().try_into().unwrap());
     Reached {
         direct_blocks: regions.direct_blocks(),
         regions: regions.direct_regions(),
-        resets: portable.counters().resets,
+        timer_ticks: counter(STATE),
+        exceptions: counter(STATE + 8),
     }
 }

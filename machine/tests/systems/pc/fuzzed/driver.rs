@@ -1,12 +1,12 @@
 //! A fuzzer's bytes become what a driver does to the PC's devices, through their registers and by DMA.
 //!
-//! The first byte chooses the devices. Each further 16 are one access, a request that is nearly well-formed, or an input of the log.
+//! The first two bytes choose the devices, and one that gets most accesses. Each further 16 are one access, a request that is nearly well-formed, or an input of the log.
 //! `programs/pc/fuzzed_driver.c` makes the accesses.
 
 use machine::disk::Disk;
 use machine::{AGENT_PORT, CpuModel, Definition, Input, Machine, ScreenDevice, Screens, SeatAction};
 
-use super::plan::{entry, planned};
+use super::plan::{entry, planned, split};
 use super::requests::{Plan, main_of};
 
 const ENTRIES: usize = 8;
@@ -121,7 +121,12 @@ fn act(plan: &mut Plan, (device, kind): (u32, Kind), record: [u8; 16]) {
             let (base, step) = PLACES[usize::from(record[1] % 4)];
             plan.memory(reads, bytes, base + offset % 128 * step, value);
         }
-        (8 | 9, _) => plan.memory(false, 8, Plan::buffer(record[1]) + u32::from(record[3] % 16) * 4, value),
+        (8 | 9, _) => plan.memory(
+            false,
+            8,
+            Plan::buffer(record[1]).wrapping_add(u32::from(record[3] % 16) * 4),
+            value,
+        ),
         (10, _) => plan.damage(device, offset, bytes, value),
         (_, Kind::Virtio) => plan.virtio(device, record),
         (_, Kind::Ahci) => plan.ahci(device, record),
@@ -138,20 +143,22 @@ fn act(plan: &mut Plan, (device, kind): (u32, Kind), record: [u8; 16]) {
 /// What the devices have done.
 #[derive(Debug, Default)]
 pub struct Done {
+    pub rounds: usize,
     pub frames: usize,
     pub disk_bytes: u64,
 }
 
 /// Panics if the machine fails, or if a restored one goes on differently. `program` is `fuzzed_driver`.
 pub fn drive(program: &Definition, data: &[u8]) -> Done {
-    let (choice, records) = data.split_first().unwrap_or((&0, &[]));
+    let ([choice, favourite], records) = split(data);
     let devices = equip(&mut planned(program, &[], CpuModel::V3), choice & 1 == 0);
     let (mut plan, mut inputs) = (Plan::default(), vec![Vec::new(); ENTRIES]);
     for record in records.as_chunks::<16>().0 {
         if record[0] % 16 == 15 {
             inputs[usize::from(record[0] >> 4) % ENTRIES].push(input(*record));
         } else {
-            act(&mut plan, devices[usize::from(record[1]) % devices.len()], *record);
+            let device = if record[0] < 0xe0 { favourite } else { record[1] };
+            act(&mut plan, devices[usize::from(device) % devices.len()], *record);
         }
     }
     let mut definition = planned(program, &plan.finish(), CpuModel::V3);
@@ -167,11 +174,12 @@ pub fn drive(program: &Definition, data: &[u8]) -> Done {
         let outputs = machine.apply(&entry);
         assert_eq!(outputs.failure, None, "entry {number}");
         done.frames += outputs.frames.len();
+        done.rounds += outputs.serial.iter().map(|it| it.bytes.len()).sum::<usize>();
         if let Some(restored) = &mut restored {
             assert_eq!(restored.apply(&entry), outputs, "entry {number}");
         }
     }
-    assert_eq!(restored.map(|mut it| it.digest()), Some(machine.digest()));
+    assert_eq!(restored.map(|it| it.digest()), Some(machine.digest()));
     machine.picture(0, None);
     done.disk_bytes = machine.disks().flat_map(|disk| disk.traffic()).sum();
     done

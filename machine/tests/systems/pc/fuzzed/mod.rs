@@ -34,14 +34,29 @@ fn generated_programs_do_the_same_in_each_kind_of_code() {
     println!("{reached:?}");
     let with_regions = reached
         .iter()
-        .filter(|it| it.regions > 0 && it.direct_blocks > 0 && it.resets == 0);
+        .filter(|it| it.regions > 0 && it.direct_blocks > 0 && it.timer_ticks > 10 && it.exceptions > 0);
     assert!(with_regions.count() > reached.len() / 2);
+}
+
+#[test]
+fn generated_requests_reach_the_devices() {
+    let Some(program) = rom("fuzzed_driver") else { return };
+    let request = |device: u8, record: &[u8]| {
+        let mut input = [&[0, device, 11, 0], record].concat();
+        input.resize(2 + 16, 0);
+        driver::drive(&program, &input)
+    };
+    // A frame for each NIC, and a sector from each disk.
+    assert!(request(0, &[1, 1 << 2, 0, 9]).frames > 0);
+    assert!(request(1, &[1, 0, 0, 0, 0, 0, 100, 0, 0, 9]).frames > 0);
+    assert!(request(2, &[0, 1 << 2 | 3, 0, 4, 1, 8, 2, 1]).disk_bytes > 0);
+    assert!(request(3, &[0, 0, 0, 8, 0, 8, 0, 0, 0, 1]).disk_bytes > 0);
 }
 
 #[test]
 fn generated_drivers_harm_only_the_guest() {
     let Some(program) = rom("fuzzed_driver") else { return };
     let done = Vec::from_iter(inputs("pc_devices").iter().map(|input| driver::drive(&program, input)));
-    println!("{done:?}");
-    assert!(done.iter().any(|it| it.frames > 0) && done.iter().any(|it| it.disk_bytes > 0));
+    let completed = done.iter().filter(|it| it.rounds > 0);
+    assert!(completed.count() > done.len() / 2, "{done:?}");
 }

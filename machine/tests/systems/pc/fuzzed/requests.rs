@@ -130,7 +130,11 @@ impl Plan {
 
     /// A chain of up to three descriptors, of which the first ones are read.
     pub fn virtio(&mut self, device: u32, record: [u8; 16]) {
-        let (queue, count, read) = (u32::from(record[2]) % QUEUES, record[3] % 3 + 1, record[3] >> 2 & 3);
+        let (queue, count, read) = (
+            u32::from(record[2]) % QUEUES,
+            (record[3] & 3).max(1),
+            record[3] >> 2 & 3,
+        );
         let (number, is_first) = self.count(device, queue);
         if is_first {
             self.start_virtio(device, record[3].wrapping_add(63));

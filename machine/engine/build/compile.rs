@@ -32,18 +32,20 @@ const HARDENING: &str = "-fstack-protector-strong -fstack-clash-protection -U_FO
 pub fn libraries(source: &Path, digest: &str, out: &Path) {
     let archs = enabled_archs();
     let (compiler, flags) = compiler();
+    let options = format!("{CMAKE_PROFILE} {DEFINES:?} {DIALECT} {HARDENING}");
     let entry = cache::Entry::new(&[
         ("engine", digest),
         ("archs", &archs),
         ("compiler", &compiler),
         ("flags", &flags),
         ("target", &env::var("TARGET").expect("cargo sets it")),
-        ("cmake", &format!("{CMAKE_PROFILE} {DEFINES:?} {DIALECT} {HARDENING}")),
+        ("cmake", &options),
     ]);
     let link = out.join("link");
     fs::create_dir_all(&link).unwrap_or_else(|error| fail(format_args!("{}: {error}", link.display())));
     // A copy, not a link: what this target directory was built from must survive a cleared cache.
     if !entry.fetch(LIBRARY, &link) {
+        forget_other_options(out, &format!("{archs} {compiler} {flags} {options}"));
         let built = run_cmake(source, &archs);
         fs::copy(&built, link.join(LIBRARY)).unwrap_or_else(|error| fail(format_args!("{}: {error}", built.display())));
         entry.store(LIBRARY, &link);
@@ -52,6 +54,15 @@ pub fn libraries(source: &Path, digest: &str, out: &Path) {
     println!("cargo:rustc-link-lib=static=unicorn");
     println!("cargo:rustc-link-lib=pthread");
     println!("cargo:rustc-link-lib=m");
+}
+
+/// CMake is configured only once in a directory, and would keep the options of that time.
+fn forget_other_options(out: &Path, options: &str) {
+    let file = out.join("options");
+    if fs::read_to_string(&file).ok().as_deref() != Some(options) {
+        let _ = fs::remove_dir_all(out.join("build")); // the first build has none
+        fs::write(&file, options).unwrap_or_else(|error| fail(format_args!("{}: {error}", file.display())));
+    }
 }
 
 fn enabled_archs() -> String {

@@ -68,6 +68,7 @@ def scripts() -> list[Test]:
     commands = {
         "interface": ["tests/released/interface"],
         "sanitizers": ["tests/sanitize"],
+        "sanitized corpus": ["tests/sanitize", "pc::fuzzed::", "pc::corners::", "harm"],
         "arm64 host": ["tests/arm64-host"],
         "arm64 kernel": ["tests/arm64-kernel"],
         "Debian 13": ["tests/debian-13"],

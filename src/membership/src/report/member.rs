@@ -99,6 +99,13 @@ pub enum Trouble {
     /// Its archive cannot follow the store.
     #[error("its archive fails")]
     ArchiveFails,
+    /// Its etcd may soon be unable to write.
+    #[error("its disk is nearly full")]
+    LacksRoom,
+    /// One that a later version knows.
+    #[error("a later version has found something")]
+    #[serde(other)]
+    Unknown,
 }
 
 /// The result of a new TCP connection to a port of another member, over which a packet of full size was sent.

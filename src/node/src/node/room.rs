@@ -18,6 +18,8 @@ pub(super) struct Room {
     pilot: Pilot,
     shortage: Option<Shortage>,
     is_paused: bool,
+    /// The latest pause of the guest, and when it was last seen, in ns of the monotonic clock.
+    latest_pause: Option<(GuestTrouble, u64)>,
 }
 
 impl Room {
@@ -27,6 +29,7 @@ impl Room {
             pilot: Pilot::default(),
             shortage: None,
             is_paused: false,
+            latest_pause: None,
         }
     }
 
@@ -36,6 +39,13 @@ impl Room {
 
     pub(super) fn is_paused(&self) -> bool {
         self.is_paused
+    }
+
+    /// Why the guest has waited for room in the last `ms` milliseconds.
+    pub(super) fn pause_within(&self, ms: u64) -> Option<String> {
+        let (pause, seen_ns) = self.latest_pause.as_ref()?;
+        let why = pause.to_string().replacen("the guest is paused: ", "", 1);
+        (clock::mono_ns().saturating_sub(*seen_ns) / 1_000_000 <= ms).then_some(why)
     }
 }
 
@@ -116,6 +126,9 @@ impl<L: Log + Store + Heartbeats> Node<L> {
             Course::StepOut(shortage) => return Err(Stop::Short(shortage)),
             course => course == Course::Pause,
         };
+        if let Some(pause) = self.pause() {
+            self.room.latest_pause = Some((pause, clock::mono_ns()));
+        }
         if std::mem::replace(&mut self.room.is_paused, is_paused) == is_paused {
             return Ok(());
         }

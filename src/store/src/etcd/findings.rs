@@ -148,6 +148,11 @@ fn of_member((name, member): (&str, &MemberReport), newest: u64, machine: &str) 
             ),
         ),
         (Some(fault), _) if member.trouble == Some(Trouble::Queued) => look(format!("{state}: {fault}"), "wait"),
+        (Some(fault), _) if member.trouble == Some(Trouble::LacksRoom) => (
+            format!("{state}: {fault}"),
+            Verdict::Wrong,
+            format!("free disk space on {name}; see /usr/share/doc/quorate/how-to/shortages.md"),
+        ),
         (Some(fault), _) => (
             format!("{state}: {fault}"),
             Verdict::Wrong,

@@ -124,9 +124,14 @@ impl From<Reported> for MemberReport {
         // The releases name a trouble only in words.
         let is_named = |trouble: &Trouble| status.fault.iter().any(|fault| fault.starts_with(&trouble.to_string()));
         MemberReport {
-            trouble: [Trouble::Moved, Trouble::Queued, Trouble::ArchiveFails]
-                .into_iter()
-                .find(is_named),
+            trouble: [
+                Trouble::Moved,
+                Trouble::Queued,
+                Trouble::ArchiveFails,
+                Trouble::LacksRoom,
+            ]
+            .into_iter()
+            .find(is_named),
             state: status.state,
             is_witness: status.is_witness,
             rank: reported.rank,

@@ -286,7 +286,7 @@ impl Member {
             _ if self.failure.is_some() => self.failure.clone(),
             _ if status.is_some_and(|status| status.has_alarm) => Some("etcd is full, and takes no writes".to_owned()),
             _ if self.controller.doubts() => Some("its etcd has other data than most members".to_owned()),
-            _ if !look.has_room => Some("its disk is nearly full".to_owned()),
+            _ if !look.has_room => Some(Trouble::LacksRoom.to_string()),
             _ => self
                 .disk_fault()
                 .or_else(|| self.missing_data())
@@ -295,7 +295,8 @@ impl Member {
         self.post_record();
         self.board.set(state, fault);
         let report = &mut self.board.get().report;
-        report.trouble = (*step == Step::Wait(Reason::Queued)).then_some(Trouble::Queued);
+        let is_queued = *step == Step::Wait(Reason::Queued);
+        report.trouble = (is_queued.then_some(Trouble::Queued)).or((!look.has_room).then_some(Trouble::LacksRoom));
         // Until its rank is that of the opened store, another recovery must not take this one for given up.
         let opens = look.record.stage == Stage::Provisional && matches!(step, Step::Write(_));
         (report.is_recovering, report.roster) = (look.is_recovering || opens, self.controller.roster().clone());

@@ -223,7 +223,7 @@ impl<'a> Change<'a> {
             )?)?;
         }
         if self.arguments.dry_run {
-            return Ok(changed);
+            return growth::check(self, &status, &planned).map(|()| changed);
         }
         planned.refusal.clone().map_or(Ok(()), Err)?;
         growth::check(self, &status, &planned)?;

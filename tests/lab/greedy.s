@@ -1,6 +1,6 @@
 # A boot sector that takes memory and disk space when it is asked to. TOP is the end of its memory, and SECTORS the size of its disk.
 # The key m writes to all memory above 2 MiB, d writes the whole disk, and any key counts up the ledger in the second sector. After each key,
-# the guest prints "[COUNT]" in hexadecimal.
+# the guest prints "[COUNT]" in hexadecimal. The key e instead divides a number of 128 bits, prints "!", and reboots.
     .code16
     .set BUFFER, 0x8000
     .set count, BUFFER
@@ -35,6 +35,8 @@ report:
     sti
     mov $0, %ah
     int $0x16
+    cmp $'e', %al
+    je divide
     incl count
     cmp $'m', %al
     je memory
@@ -83,6 +85,38 @@ disk:
     jb 1b
     jmp note
 
+# Only this is 64-bit code, and so a direct block.
+divide:
+    cli
+    movl $0x2003, 0x1000
+    movl $0x3003, 0x2000
+    movl $0x83, 0x3000
+    mov $0x1000, %eax
+    mov %eax, %cr3
+    mov $0x220, %ax
+    mov %eax, %cr4
+    mov $0xc0000080, %ecx
+    rdmsr
+    or $1, %ah
+    wrmsr
+    lgdt table
+    mov $0x80000011, %eax
+    mov %eax, %cr0
+    ljmp $16, $1f
+    .code64
+1:  mov $1, %edx
+    mov $1000, %ecx
+    idiv %rcx
+    jmp 2f
+2:  mov $0x3f8, %dx
+    mov $'!', %al
+    out %al, %dx
+    mov $0xcf9, %dx
+    mov $6, %al
+    out %al, %dx
+    hlt
+    .code16
+
 # Reads or writes 32 KiB, as %ah says.
 transfer:
     mov $sector - 8, %si
@@ -92,9 +126,9 @@ transfer:
     ret
 
 digits: .ascii "0123456789abcdef"
-table:  .word 15
+table:  .word 23
         .long table
         .word 0
-        .quad 0x00cf92000000ffff
+        .quad 0x00cf92000000ffff, 0x00af9a000000ffff
     .org 510
     .word 0xaa55

@@ -10,7 +10,7 @@ use crate::ledger::serves;
 use crate::outages::{STATE, answer};
 
 /// Returns when the `host` has a new checkpoint, so that nobody starts from the log's beginning.
-fn wait_for_checkpoint(lab: &Lab, host: &str) {
+pub fn wait_for_checkpoint(lab: &Lab, host: &str) {
     let now = lab.status(host).unwrap().committed;
     lab.wait("a checkpoint", |lab| {
         let checkpoint = lab.status(host).and_then(|status| status.checkpoint);

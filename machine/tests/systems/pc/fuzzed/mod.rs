@@ -10,11 +10,13 @@ use std::path::Path;
 
 use crate::support::{rom, skip};
 
-/// The corpus of `target`, and then some inputs that nobody has chosen.
+/// The inputs with which `target` has found faults, its corpus, and some that nobody has chosen.
 fn inputs(target: &str) -> Vec<Vec<u8>> {
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("fuzz/corpus/{target}.txt"));
+    let file = |folder| Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("fuzz/{folder}/{target}.txt"));
     let byte = |digits: &[u8]| u8::from_str_radix(str::from_utf8(digits).unwrap(), 16).unwrap();
-    let text = std::fs::read_to_string(file).unwrap();
+    let text = ["found", "corpus"]
+        .map(|folder| std::fs::read_to_string(file(folder)).unwrap())
+        .concat();
     let learned = text.lines().map(|line| line.as_bytes().chunks(2).map(byte).collect());
     let seeded = (0..40_u8).map(|seed| {
         let mut bytes = vec![0; 100 + 20 * usize::from(seed)];

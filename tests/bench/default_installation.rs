@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use harness::lab::guests::in_default_guest;
-use harness::lab::{GuestKind, HARDWARE_OF_0_2, Lab, Setup, StoreKind, TIMEOUT, debian_on, python};
+use harness::lab::{GuestKind, HARDWARE_OF_0_2, HARDWARE_OF_0_3, Lab, Setup, StoreKind, TIMEOUT, debian_on, python};
 use quorate::demo::debian::{Boot, Debian, DebianError};
 use quorate::demo::topology::switch::FLOATING;
 use quorate::guest::solo::Solo;
@@ -57,6 +57,13 @@ impl Booted {
             (disk, cpus),
             tempfile::tempdir().unwrap(),
         )
+    }
+
+    /// The same as releases 0.3.0 and 0.4.0 have it, with one vCPU. Its [`Setup`] needs [`HARDWARE_OF_0_3`].
+    pub fn released_with_disk(disk: &Path) -> Booted {
+        let mut solo = debian_on(BOARD).solo_as_released(disk, CPUS, HARDWARE_OF_0_3);
+        solo.iter_mut().for_each(Solo::use_latest_revision);
+        Booted::save(solo, (disk, CPUS), tempfile::tempdir().unwrap())
     }
 
     fn by(disk_mib: u64, boot: impl FnOnce(&Debian, &Path) -> Result<Solo, DebianError>) -> Booted {

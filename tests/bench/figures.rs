@@ -36,6 +36,7 @@ mod idle;
 mod image;
 mod installed;
 mod keepalived;
+mod latest;
 mod measured;
 mod naive;
 mod native;
@@ -96,6 +97,8 @@ const GROUPS: &[(&str, Group)] = &[
     ("serving", serving::measure),
     ("serving_single", serving::measure_single),
     ("serving_held_out", serving::measure_held_out),
+    ("serving_latest", serving::measure_beside_latest),
+    ("latest", latest::measure),
     ("gray", gray::measure),
     ("gray_silence", gray::measure_silences),
     ("gray_moves", gray::measure_moves),

@@ -97,14 +97,18 @@ struct Ratio {
 }
 
 /// Programs, and how a guest with `disk` as its second one, or a directory of this host, gets them.
-struct Programs {
-    works: &'static [(&'static str, &'static str)],
-    disk: PathBuf,
-    in_guest: String,
+pub struct Programs {
+    pub works: &'static [(&'static str, &'static str)],
+    pub disk: PathBuf,
+    pub in_guest: String,
     on_host: String,
 }
 
 impl Programs {
+    pub fn of_pc() -> [Programs; 3] {
+        [Programs::workbench("amd64"), Programs::servers(), Programs::variety()]
+    }
+
     fn workbench(architecture: &str) -> Programs {
         let archive = |architecture| built_with("tests/guests/debian/workbench", &[architecture]);
         let own = archive(if cfg!(target_arch = "x86_64") { "amd64" } else { "arm64" });
@@ -179,8 +183,7 @@ pub fn measure(figures: &mut Figures) {
 }
 
 pub fn measure_pc(figures: &mut Figures) {
-    let all = [Programs::workbench("amd64"), Programs::servers(), Programs::variety()];
-    let ratios = all.map(|programs| programs.over_host(PC)).concat();
+    let ratios = Programs::of_pc().map(|programs| programs.over_host(PC)).concat();
     record(figures, "native_pc", ROUNDS, &ratios);
     let first_eighteen = &ratios[..WORKS.len() + SERVERS.len()];
     figures.add(

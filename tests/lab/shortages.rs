@@ -3,7 +3,6 @@
 use std::fs;
 
 use harness::flip::flip_bits;
-use harness::hosts::Lab;
 use harness::network::HOSTS;
 use harness::shell::sh;
 

@@ -53,6 +53,8 @@ type Ratio = (&'static str, &'static str, [Side; 2]);
 const OVER_HOST: Ratio = ("over_host", "per_s", [Side::Installed, Side::Host]);
 const OVER_QEMU: Ratio = ("over_qemu", "per_s", [Side::OneNode, Side::Qemu]);
 const OVER_RELEASE: Ratio = ("cpu_over_release", "cpu_us", [Side::Installed, Side::Release]);
+const OVER_LATEST: Ratio = ("over_release", "per_s", [Side::OneNode, Side::Latest]);
+const GUEST_OVER_LATEST: Ratio = ("guest_over_release", "guest_us", [Side::OneNode, Side::Latest]);
 const SECOND_VCPU: Ratio = ("speedup", "per_s", [Side::TwoVcpus, Side::OneNode]);
 
 pub fn measure(figures: &mut Figures) {
@@ -62,6 +64,16 @@ pub fn measure(figures: &mut Figures) {
 /// One node, which has the host's cores for itself.
 pub fn measure_single(figures: &mut Figures) {
     compare(figures, "serving_single", &LOADS, &[MANY, 1], &[OVER_QEMU, SECOND_VCPU]);
+}
+
+pub fn measure_beside_latest(figures: &mut Figures) {
+    compare(
+        figures,
+        "serving_latest",
+        &LOADS,
+        &[MANY],
+        &[OVER_LATEST, GUEST_OVER_LATEST],
+    );
 }
 
 pub fn measure_held_out(figures: &mut Figures) {

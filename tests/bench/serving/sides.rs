@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use harness::lab::guests::built_with;
-use harness::lab::{Lab, Setup, StoreKind, TIMEOUT, debian_on};
+use harness::lab::{HARDWARE_OF_0_3, Lab, Setup, StoreKind, TIMEOUT, debian_on};
 use harness::shell::sh;
 use quorate::demo::debian::Boot;
 use quorate::demo::ssh;
@@ -17,6 +17,7 @@ use tempfile::TempDir;
 
 use super::Served;
 use crate::default_installation::{BOARD, Booted, finish, start};
+use crate::latest;
 use crate::qemu::{PC_V3, Qemu};
 use crate::services::{GUEST, Stopped, serve_dhcp};
 use crate::spent::Spent;
@@ -32,6 +33,8 @@ pub enum Side {
     /// The same with the program of [`RELEASE`].
     Release,
     Qemu,
+    /// One node of the [latest release](latest::RELEASE).
+    Latest,
     OneNode,
     /// On one node.
     TwoVcpus,
@@ -39,7 +42,15 @@ pub enum Side {
 
 impl Side {
     pub fn name(self) -> &'static str {
-        ["host", "installed", "release", "qemu", "one_node", "two_vcpus"][self as usize]
+        [
+            "host",
+            "installed",
+            "release",
+            "qemu",
+            "latest",
+            "one_node",
+            "two_vcpus",
+        ][self as usize]
     }
 }
 
@@ -47,8 +58,9 @@ impl Side {
 pub struct Guests {
     programs: PathBuf,
     release: Option<PathBuf>,
-    /// With one vCPU, and with two.
-    booted: [Option<Booted>; 2],
+    latest: Option<PathBuf>,
+    /// With one vCPU, with two, and as the releases have it.
+    booted: [Option<Booted>; 3],
 }
 
 enum Machine {
@@ -71,9 +83,11 @@ impl Guests {
         let booted = |cpus: u8| Booted::with_disk(&programs.join("disk.img"), cpus);
         Guests {
             release: has(&[Side::Release]).then(|| built_with("tests/released/program", &[RELEASE])),
+            latest: has(&[Side::Latest]).then(latest::program),
             booted: [
-                has(&[Side::Installed, Side::Release, Side::OneNode]).then(|| booted(1)),
+                has(&[Side::Installed, Side::OneNode]).then(|| booted(1)),
                 has(&[Side::TwoVcpus]).then(|| booted(2)),
+                has(&[Side::Release, Side::Latest]).then(|| Booted::released_with_disk(&programs.join("disk.img"))),
             ],
             programs,
         }
@@ -102,15 +116,25 @@ impl Guests {
     }
 
     fn cluster(&self, side: Side, is_bridged: bool) -> Lab {
-        let booted = self.booted[usize::from(side == Side::TwoVcpus)].as_ref().unwrap();
+        let (booted, program) = match side {
+            Side::Release => (2, self.release.clone()),
+            Side::Latest => (2, self.latest.clone()),
+            _ => (usize::from(side == Side::TwoVcpus), None),
+        };
+        let usual = self.booted[booted].as_ref().unwrap().setup(StoreKind::BuiltIn);
         let setup = Setup {
             nodes: if [Side::Installed, Side::Release].contains(&side) {
                 3
             } else {
                 1
             },
-            program: self.release.clone().filter(|_| side == Side::Release),
-            ..booted.setup(StoreKind::BuiltIn)
+            hardware: if program.is_some() {
+                HARDWARE_OF_0_3
+            } else {
+                usual.hardware
+            },
+            program,
+            ..usual
         };
         if !is_bridged {
             return start(&setup);

@@ -30,6 +30,8 @@ pub use setup::{Setup, StoreKind};
 pub const TIMEOUT: Duration = Duration::from_secs(150);
 /// The newest hardware version of a PC in release 0.2.0.
 pub const HARDWARE_OF_0_2: u8 = 2;
+/// The same in releases 0.3.0 and 0.4.0.
+pub const HARDWARE_OF_0_3: u8 = 3;
 
 /// Hosts of the database with [`StoreKind::Hosts`].
 const HOSTS: usize = 3;

@@ -62,11 +62,17 @@ impl BusyGuest {
         }
     }
 
-    /// Boots it there, with this `program`.
+    /// Boots it there. Another `program` may be a release.
     pub fn start(&self, nodes: usize, program: Option<PathBuf>) -> Option<Lab> {
+        let usual = self.setup(nodes);
         Lab::start(&Setup {
+            hardware: if program.is_some() {
+                crate::lab::HARDWARE_OF_0_3
+            } else {
+                usual.hardware
+            },
             program,
-            ..self.setup(nodes)
+            ..usual
         })
         .inspect(Lab::install_loads)
     }

@@ -1,6 +1,6 @@
 //! What stands between a guest that finds a bug in the engine and its host.
 
-use object::Object;
+use object::{NameOrOrdinal, Object};
 
 use crate::support::{rom, run};
 use machine::Machine;
@@ -20,8 +20,14 @@ fn no_page_is_writable_and_executable() {
 #[allow(clippy::disallowed_methods)] // it looks at this program
 fn the_c_code_checks_its_stack_and_its_buffers() {
     let program = std::fs::read("/proc/self/exe").unwrap();
-    let imports = object::File::parse(&*program).unwrap().imports().unwrap();
+    let program = object::File::parse(&*program).unwrap();
+    let imports: Vec<_> = program.imports().unwrap().map(Result::unwrap).collect();
     for name in ["__stack_chk_fail", "__longjmp_chk", "__snprintf_chk"] {
-        assert!(imports.iter().any(|it| it.name() == name.as_bytes()), "{name}");
+        assert!(
+            imports
+                .iter()
+                .any(|it| it.name() == NameOrOrdinal::Name(name.as_bytes())),
+            "{name}"
+        );
     }
 }

@@ -170,7 +170,7 @@ pub fn drive(program: &Definition, data: &[u8]) -> Done {
         if number == usize::from(choice >> 1) % ENTRIES {
             restored = Some(Machine::restore(&definition, &machine.save()).unwrap());
         }
-        let entry = entry(&machine, inputs, 400_003, 4_000_000 << (choice >> 4 & 3) * 3);
+        let entry = entry(&machine, inputs, 400_003, 4_000_000 << ((choice >> 4 & 3) * 3));
         let outputs = machine.apply(&entry);
         assert_eq!(outputs.failure, None, "entry {number}");
         done.frames += outputs.frames.len();

@@ -12,7 +12,10 @@ fn head(kind: u8, choice: u8, extension: u8, bitness: u32) -> Vec<u8> {
         let map = [1, 1, 2, 2, 3][usize::from(kind - 17)];
         // Many instructions have no second source, and want all of its bits set.
         let source = if choice & 4 == 0 { 15 } else { extension >> 4 };
-        let (registers, wide) = (!extension << 5 | u8::from(bitness != 64) * 0xc0, (extension & 8) << 4);
+        let (registers, wide) = (
+            (!extension << 5) | (u8::from(bitness != 64) * 0xc0),
+            (extension & 8) << 4,
+        );
         return vec![
             0xc4,
             registers | map,

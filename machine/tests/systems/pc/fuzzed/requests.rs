@@ -223,7 +223,7 @@ impl Plan {
 
     /// A descriptor to send, or one to receive into.
     pub fn e1000(&mut self, device: u32, record: [u8; 16]) {
-        let (main, rings, receives) = (main_of(device), rings_of(device), record[2] % 4 == 0);
+        let (main, rings, receives) = (main_of(device), rings_of(device), record[2].is_multiple_of(4));
         let (number, is_first) = self.count(device, receives.into());
         if is_first {
             self.store_all(

@@ -1,4 +1,4 @@
-//! Asks the [budget](quorate_membership::budget) before a command orders work.
+//! Asks the [budget] before a command orders work.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;

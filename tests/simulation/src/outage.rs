@@ -1,4 +1,4 @@
-//! The database is away. The guest's clock makes up for three minutes; after eleven, the guest learns what time it is.
+//! The database is away. The guest learns what time it is, and its timers keep their pace unless a setting lets them catch up.
 
 use quorate_protocol::log::{Entry, Index, Log, Payload};
 
@@ -15,8 +15,9 @@ const REST_NS: i64 = 45_000_000;
 const APPEND_NS: i64 = 5 * MS as i64;
 
 /// Three nodes whose clocks are right, on a store that answers in about 0.6 ms.
-fn calm(seed: u64) -> World {
+fn calm(seed: u64, catches_up_fast: bool) -> World {
     let mut world = World::new(seed, 3, Mutation::None, true);
+    world.catches_up_fast = catches_up_fast;
     world.set_clocks_right();
     world.log.heal();
     world.log.latency_ns = 600 * US;
@@ -56,7 +57,7 @@ fn assert_right(world: &World, what: &str) {
 #[test]
 fn real_time_is_known_after_an_outage_and_agreed_time_does_not_leap() {
     for seed in 0..3 {
-        let mut world = calm(seed);
+        let mut world = calm(seed, false);
         assert_right(&world, "before");
         let (before, _) = ahead_ns(&world);
         let until = world.now + OUTAGE_NS;
@@ -77,8 +78,26 @@ fn real_time_is_known_after_an_outage_and_agreed_time_does_not_leap() {
 }
 
 #[test]
-fn three_minutes_are_made_up_for_within_five_whoever_sequences() {
-    let mut world = calm(0);
+fn timers_keep_their_pace_after_three_minutes() {
+    let mut world = calm(0, false);
+    let until = world.now + 180_000 * MS;
+    world.log.outages.fill(until);
+    run(&mut world, 185_000 * MS);
+    assert_right(&world, "five seconds after");
+    for _ in 0..12 {
+        let (before, _) = ahead_ns(&world);
+        run(&mut world, 10_000 * MS);
+        let gained = ahead_ns(&world).0 - before;
+        assert!(
+            gained <= 1_000 * MS as i64 + LEAD_NS + REST_NS,
+            "{gained} ns in ten seconds"
+        );
+    }
+}
+
+#[test]
+fn with_the_fast_setting_three_minutes_are_made_up_for_within_five_whoever_sequences() {
+    let mut world = calm(0, true);
     let until = world.now + 180_000 * MS;
     world.log.outages.fill(until);
     run(&mut world, 240_000 * MS);
@@ -97,7 +116,7 @@ fn three_minutes_are_made_up_for_within_five_whoever_sequences() {
 /// Somebody sets a host's clock again and again: the log says so once a second at most.
 #[test]
 fn a_clock_that_jumps_does_not_fill_the_log() {
-    let mut world = calm(1);
+    let mut world = calm(1, false);
     let sequencer = world.sequencer().expect("one sequences");
     let from = world.log.end();
     for step in 0..500 {

@@ -275,6 +275,8 @@ pub struct World {
     /// Digests that nodes with a wrong bit had.
     wrong: BTreeSet<(Index, [u8; 32])>,
     mutation: Mutation,
+    /// The setting `catch_up = "fast"`.
+    pub catches_up_fast: bool,
     /// Lines of what happened, newest last; `None`: not wanted.
     pub transcript: Option<VecDeque<String>>,
     numbers: u64,
@@ -367,6 +369,7 @@ impl World {
             history: None,
             wrong: BTreeSet::new(),
             mutation,
+            catches_up_fast: false,
             transcript: transcript.then(VecDeque::new),
             numbers: 0,
             healed: false,

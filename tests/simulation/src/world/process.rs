@@ -58,14 +58,13 @@ impl World {
             operators: Vec::new(),
         };
         let mono = self.read_clock(node).mono.0;
+        let mut replica = Replica::new(settings, start).with_budget(self.checkpoint_cost.map(|_| BUDGET));
+        if self.catches_up_fast {
+            replica.catch_up_fast();
+        }
         let process = Process {
             edge: Edge::new(node, self.policy, &start.roll, mono),
-            replica: self.open_disk(
-                node,
-                &start.end,
-                incarnation,
-                Replica::new(settings, start).with_budget(self.checkpoint_cost.map(|_| BUDGET)),
-            ),
+            replica: self.open_disk(node, &start.end, incarnation, replica),
             guest,
             queue: VecDeque::new(),
             running: false,

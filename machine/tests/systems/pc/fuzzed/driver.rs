@@ -1,7 +1,7 @@
 //! A fuzzer's bytes become what a driver does to the PC's devices, through their registers and by DMA.
 //!
-//! The first two bytes choose the devices, and one that gets most accesses. Each further 16 are one access, a request that is nearly well-formed, or an input of the log.
-//! `programs/pc/fuzzed_driver.c` makes the accesses.
+//! The first two bytes choose the devices, and one that gets most accesses. Each further 16 are one access, a request that is
+//! nearly well-formed, or an input of the log. `programs/pc/fuzzed_driver.c` makes the accesses.
 
 use machine::disk::Disk;
 use machine::{AGENT_PORT, CpuModel, Definition, Input, Machine, ScreenDevice, Screens, SeatAction};

@@ -110,7 +110,7 @@ fn a_guest_that_has_turned_itself_off_does_what_its_settings_say() {
     ] {
         let mut run = Run::new(&format!("on_power_off = '{wish}'"));
         assert_eq!(run.wait_s(600).off(), None);
-        assert_eq!(run.give([typed("x")]).off(), Some((OffBy::Guest, wish != "stay-off")));
+        assert_eq!(run.give([typed("x")]).off(), later.or(stays), "a restart needs nobody");
         assert_eq!(run.wait_s(600).off(), later, "{wish}");
         assert_eq!(run.outage().off(), after_outage, "{wish}");
         assert_eq!(run.restarts, restarts);
@@ -136,7 +136,7 @@ fn a_guest_that_an_operator_has_turned_off_stays_off() {
             assert_eq!(run.give([button(Button::Reset)]).off(), None);
             assert_eq!(
                 run.give([typed("x")]).off(),
-                Some((OffBy::Guest, true)),
+                Some((OffBy::Guest, wish != "restart")),
                 "the wish is spent"
             );
         }

@@ -56,10 +56,11 @@ pub fn libraries(source: &Path, digest: &str, out: &Path) {
     println!("cargo:rustc-link-lib=m");
 }
 
-/// CMake is configured only once in a directory, and would keep the options of that time.
+/// CMake is configured only once in a directory, and would keep the options of that time, or a failure.
 fn forget_other_options(out: &Path, options: &str) {
     let file = out.join("options");
-    if fs::read_to_string(&file).ok().as_deref() != Some(options) {
+    let is_configured = out.join("build/cmake_install.cmake").exists();
+    if !is_configured || fs::read_to_string(&file).ok().as_deref() != Some(options) {
         let _ = fs::remove_dir_all(out.join("build")); // the first build has none
         fs::write(&file, options).unwrap_or_else(|error| fail(format_args!("{}: {error}", file.display())));
     }

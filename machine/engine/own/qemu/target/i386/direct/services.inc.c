@@ -165,7 +165,10 @@ static uint64_t begin_access(uint64_t address, CPUX86State *env, Frame *frame, R
         direct->buffer[done / 8] = x86_load(env, address + done, ctz32(bytes | 8), ra);
     }
     if (request.access.use == WRITES && is_simple(address, request)) {
-        probe_access(env, address, 0, MMU_DATA_STORE, mmu_idx, ra);
+        /* No TLB keeps a page without memory behind it. Without a second level, the store would count a second walk. */
+        if (env_cpu(env)->revision >= 2) {
+            probe_access(env, address, 0, MMU_DATA_STORE, mmu_idx, ra);
+        }
         if (entry->plain_page[true] == (address & TARGET_PAGE_MASK)) {
             return resume(env, frame, address + entry->addend);
         }

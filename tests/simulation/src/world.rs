@@ -6,6 +6,7 @@
 mod checkpoints;
 mod disk;
 mod history;
+mod mutation;
 mod outside;
 mod parting;
 mod places;
@@ -37,44 +38,11 @@ use crate::invariants::Invariants;
 use checkpoints::{Job, Uploader, Work};
 use disk::Disk;
 use history::History;
+pub use mutation::Mutation;
 use outside::Operator;
 use outside::{Edge, Outside};
 pub use recover::Consent;
 use waiting::Room;
-
-/// Something is broken on purpose, to see that an invariant notices.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Mutation {
-    None,
-    /// The store replaces rows and does not look at predecessors: no fencing.
-    Unfenced,
-    /// A node loses an entry between log and executor and goes on with the next.
-    SkipsHole,
-    /// A sequencer executes what it only asked to append.
-    ExecutesUncommitted,
-    /// One node's machine computes something else.
-    Diverges,
-    /// Nodes let outputs out whether they are ready or not.
-    EmitsUnready,
-    /// A restarted node uses its old incarnation.
-    ForgetsIncarnation,
-    /// A node votes on something else than its state.
-    VotesWrongly,
-    /// Nobody votes.
-    NeverVotes,
-    /// A node that is put out goes on.
-    IgnoresEviction,
-    /// A node's guest is another one than the checkpoint's.
-    LoadsAnother,
-    /// Checkpoints are removed that are to be kept.
-    RetiresTooMuch,
-    /// Entries are removed that a checkpoint needs.
-    TrimsTooFar,
-    /// A node follows a database that lacks entries which it has run.
-    GoesBack,
-    /// A candidate is not told that its peers know entries which the database lacks.
-    IgnoresPeers,
-}
 
 /// How a run ended early.
 #[derive(Debug, Clone)]

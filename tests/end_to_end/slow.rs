@@ -64,6 +64,8 @@ fn the_status_names_a_slow_disk_link_and_processor_of_other_hosts() {
 #[test]
 fn a_store_that_hangs_is_named_and_times_are_real_afterwards() {
     let Some(mut lab) = Lab::start(&Setup {
+        // Only with this setting does the log's time lag so far that the nodes correct a snapshot's time.
+        guest_extra: "catch_up = 'fast'\n",
         cluster_extra: crate::checkpoints::OFTEN,
         ..Setup::on(StoreKind::Postgres)
     }) else {

@@ -176,7 +176,7 @@ pub struct FrameOut {
 }
 
 /// Bytes the guest wrote to a serial port, in order; one element a port and entry at most.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SerialOut {
     /// Which port of the board, from 0.
     pub port: u8,
@@ -271,7 +271,7 @@ impl BoardOptions {
 }
 
 /// What hardware version 2 of `pc-x86-64` leaves open. In each set, bit n is the disk or NIC of that number; the others are virtio.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pc {
     /// The model of its vCPUs.
     pub cpu: CpuModel,

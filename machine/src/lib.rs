@@ -58,6 +58,7 @@ pub mod devices;
 mod digest;
 pub mod disk;
 mod failure;
+mod host_files;
 mod inspect;
 mod machine;
 mod pieces;
@@ -87,6 +88,8 @@ pub use cpu::{CPUS_MAX, ENGINE_ID, host_lacks_for_v3, host_processor};
 pub use definition::DefinitionError;
 pub use digest::Digest;
 pub use failure::{FAILURE_CHARS_MAX, caught};
+#[doc(hidden)]
+pub use host_files::open_host_files;
 pub use machine::{Counters, Machine};
 #[doc(hidden)]
 pub use machine::{Disturbance, Flush};

@@ -272,6 +272,21 @@ impl Picture {
         }
     }
 
+    /// `before` with another `size`, in which the ascending `rows` have these `pixels`. Other rows that it lacks are undefined. `None`: rows
+    /// and pixels do not fit each other, or no screen has this size.
+    #[doc(hidden)]
+    pub fn patched(before: Option<&Picture>, size: [u16; 2], rows: &[u16], pixels: &[u8]) -> Option<Picture> {
+        let row_bytes = usize::from(size[0]) * PIXEL_BYTES;
+        let is_possible = (1..=*Screens::WIDTHS.end()).contains(&size[0]) && size[1] <= *Screens::HEIGHTS.end();
+        let draw = |y: u16, row: &mut [u8]| {
+            if let Ok(place) = rows.binary_search(&y) {
+                row.copy_from_slice(&pixels[place * row_bytes..][..row_bytes]);
+            }
+        };
+        (is_possible && pixels.len() == rows.len() * row_bytes)
+            .then(|| Picture::drawn(size, before, &|y| rows.binary_search(&y).is_ok(), draw))
+    }
+
     /// Pixels in a row.
     pub fn width(&self) -> u16 {
         self.width

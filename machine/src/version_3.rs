@@ -1,5 +1,7 @@
 //! Hardware versions 3 and 4 of `pc-x86-64`, and what they leave open.
 
+use serde::{Deserialize, Serialize};
+
 pub(crate) const NAME: &str = "pc-x86-64,hardware=";
 
 /// The number of the guest agent's serial port in inputs and outputs. It leaves room for further UARTs.
@@ -8,7 +10,7 @@ pub const AGENT_PORT: u8 = 8;
 
 /// A PC that has all of version 2, and what drivers of other systems than Linux expect.
 #[doc(hidden)]
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Version3 {
     /// It also has a port for the guest agent, and its real-time clock runs on through pauses of the log.

@@ -1,9 +1,11 @@
 //! Why a packet was dropped, as an operator needs to know it.
 
+use serde::{Deserialize, Serialize};
+
 use crate::DropReason;
 
 /// The exact reason of a drop. The replicated counters keep only its [`DropReason`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Discard {
     /// There is no more to say than this.
     Plain(DropReason),

@@ -4,7 +4,21 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 use crate::ends::{Endpoint, Ends};
+
+/// More parts than any number of flows has.
+const PARTS_MAX: usize = 1 << 16;
+
+/// What makes one set of [`Names`] out of another.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Change<T> {
+    part_count: usize,
+    parts: Vec<(usize, Arc<BTreeMap<Ends, T>>)>,
+    seed: u64,
+    generation: u64,
+}
 
 /// Names in the world, each with something that is known of it.
 ///
@@ -73,6 +87,32 @@ impl<T: Clone + PartialEq> Names<T> {
             .parts
             .get(part)
             .is_none_or(|old| !Arc::ptr_eq(old, &self.parts[part]))
+    }
+
+    pub(crate) fn change_since(&self, before: Option<&Self>) -> Change<T> {
+        let is_new = |part: &usize| before.is_none_or(|before| self.has_changed(before, *part));
+        let parts = (0..self.parts.len()).filter(is_new);
+        Change {
+            part_count: self.parts.len(),
+            parts: parts.map(|part| (part, Arc::clone(&self.parts[part]))).collect(),
+            seed: self.seed,
+            generation: self.generation,
+        }
+    }
+
+    /// The reverse of [`Names::change_since`]. `None`: `change` is impossible.
+    pub(crate) fn changed(before: Option<&Self>, change: Change<T>) -> Option<Self> {
+        (1..=PARTS_MAX).contains(&change.part_count).then_some(())?;
+        let mut parts = before.map_or_else(Vec::new, |before| before.parts.clone());
+        parts.resize_with(change.part_count, Arc::default);
+        for (part, names) in change.parts {
+            *parts.get_mut(part)? = names;
+        }
+        Some(Self {
+            parts,
+            seed: change.seed,
+            generation: change.generation,
+        })
     }
 
     /// FNV-1a, from a start that strangers do not know.

@@ -10,8 +10,11 @@
 
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 use crate::config::Settings;
 use crate::flow::{Ends, Phase, Transport};
+use crate::names::Change;
 pub use crate::names::{Answer, Names};
 use crate::packet::fragment::Fragment;
 use crate::packet::{Datagram, Payload, tcp};
@@ -40,6 +43,51 @@ pub struct View {
     /// Clients must prove their addresses.
     flooded: bool,
     generation: u64,
+}
+
+/// What makes one view out of another, so that another process can follow the views.
+#[doc(hidden)]
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ViewChange {
+    /// `None`: they stay.
+    settings: Option<(crate::Config, crate::Options)>,
+    expected: Change<()>,
+    answered: Change<Answer>,
+    passages: Change<Ends>,
+    flooded: bool,
+    generation: u64,
+}
+
+impl View {
+    /// The parts that this view does not share with `before`.
+    #[doc(hidden)]
+    pub fn change_since(&self, before: Option<&View>) -> ViewChange {
+        let is_new = before.is_none_or(|before| !Arc::ptr_eq(&before.settings, &self.settings));
+        ViewChange {
+            settings: is_new.then(|| (self.settings.config().clone(), self.settings.options().clone())),
+            expected: self.expected.change_since(before.map(|it| &*it.expected)),
+            answered: self.answered.change_since(before.map(|it| &*it.answered)),
+            passages: self.passages.change_since(before.map(|it| &*it.passages)),
+            flooded: self.flooded,
+            generation: self.generation,
+        }
+    }
+
+    /// The reverse of [`View::change_since`]. `None`: `change` is impossible.
+    #[doc(hidden)]
+    pub fn changed(before: Option<&View>, change: ViewChange) -> Option<View> {
+        Some(View {
+            settings: match change.settings {
+                Some((config, options)) => Arc::new(Settings::with(config, options).ok()?),
+                None => Arc::clone(&before?.settings),
+            },
+            expected: Arc::new(Names::changed(before.map(|it| &*it.expected), change.expected)?),
+            answered: Arc::new(Names::changed(before.map(|it| &*it.answered), change.answered)?),
+            passages: Arc::new(Names::changed(before.map(|it| &*it.passages), change.passages)?),
+            flooded: change.flooded,
+            generation: change.generation,
+        })
+    }
 }
 
 impl Nat {

@@ -22,6 +22,8 @@ const PER_GB_MB: f64 = 30.0;
 const GOALS: &[(&str, Bound)] = &[
     ("latest_ratio_geomean", AtMost(1.03)),
     ("serving_latest_guest_over_release", AtMost(1.03)),
+    ("requests_1_time_ratio", AtMost(1.05)),
+    ("requests_32_time_ratio", AtMost(1.05)),
     ("default_gap_powered_off_p50_ms", AtMost(700.0)),
     ("default_gap_lost_network_p50_ms", AtMost(500.0)),
     ("portable_ldap_ratio", AtMost(1.15)),

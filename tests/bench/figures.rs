@@ -98,6 +98,7 @@ const GROUPS: &[(&str, Group)] = &[
     ("serving_single", serving::measure_single),
     ("serving_held_out", serving::measure_held_out),
     ("serving_latest", serving::measure_beside_latest),
+    ("requests", serving::requests::measure),
     ("latest", latest::measure),
     ("gray", gray::measure),
     ("gray_silence", gray::measure_silences),

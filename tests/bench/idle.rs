@@ -62,8 +62,8 @@ fn cost_of(lab: &Lab, setup: &Setup) -> Cost {
     let cpu = || {
         nodes
             .iter()
-            .map(|&index| {
-                let pid = lab.cluster.pid(index).expect("it runs");
+            .flat_map(|&index| harness::executor::with(lab.cluster.pid(index).expect("it runs")))
+            .map(|pid| {
                 let [user_s, system_s, ..] = process_times(&pid.to_string());
                 user_s + system_s
             })

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use harness::lab::guests::{built_with, in_default_guest};
-use harness::lab::{HARDWARE_OF_0_3, Setup, StoreKind};
+use harness::lab::{HARDWARE_OF_0_3, LATEST_RELEASE, Setup, StoreKind};
 
 use crate::default_installation::{Booted, finish, start};
 use crate::native::{Programs, geometric_mean};
@@ -11,11 +11,10 @@ use crate::spent::Spent;
 use crate::turns::{Turn, in_turns};
 use crate::{Figures, median};
 
-pub const RELEASE: &str = "d122213";
 const ROUNDS: usize = 5;
 
 pub fn program() -> PathBuf {
-    built_with("tests/released/program", &[RELEASE])
+    built_with("tests/released/program", &[LATEST_RELEASE])
 }
 
 /// For each work and round, the executor's processor seconds.

@@ -167,8 +167,14 @@ impl Site {
 
     fn times(&self, sequencer: usize) -> Times {
         let pids = [0, 1, 2].map(|index| self.lab.cluster.pid(index).expect("it runs"));
-        let executors = pids.map(executor_s);
-        let outside = [0, 1, 2].map(|index| process_s(pids[index]).expect("it runs") - executors[index]);
+        let executors = pids.map(harness::executor::of).map(executor_s);
+        let node_s = |pid| {
+            harness::executor::with(pid)
+                .into_iter()
+                .filter_map(process_s)
+                .sum::<f64>()
+        };
+        let outside = [0, 1, 2].map(|index| node_s(pids[index]) - executors[index]);
         let all: f64 = outside.iter().sum();
         [
             all / 3.0,

@@ -178,7 +178,8 @@ fn plain<T>(model: Model, parts: &Parts, icount: bool, measure: impl FnOnce(&mut
 
 /// Processor seconds of one of the processes `pids`, on average, since they were started.
 fn seconds(pids: &[u32]) -> f64 {
-    let each = pids.iter().map(|pid| process_s(*pid).expect("the process runs"));
+    let processes = pids.iter().copied().flat_map(harness::executor::with);
+    let each = processes.map(|pid| process_s(pid).expect("the process runs"));
     each.sum::<f64>() / pids.len() as f64
 }
 

@@ -57,10 +57,10 @@ fn measure_with(guest_extra: &'static str) -> (f64, f64) {
     (times[KEYS / 2].as_secs_f64() * 1e3, watched - unwatched)
 }
 
-/// How much of a core a process uses while `step` is repeated. The ticks of /proc are too coarse for this.
+/// How much of a core a node uses while `step` is repeated. The ticks of /proc are too coarse for this.
 fn percent_while(pid: u32, mut step: impl FnMut()) -> f64 {
-    let clock = nix::time::clock_getcpuclockid(nix::unistd::Pid::from_raw(pid as i32)).unwrap();
-    let used = || Duration::from(clock.now().unwrap());
+    let processes = harness::executor::with(pid);
+    let used = || Duration::from_secs_f64(processes.iter().map(|it| crate::noise::process_s(*it).unwrap()).sum());
     let (start, before) = (Instant::now(), used());
     while start.elapsed() < IDLE_TIME {
         step();

@@ -92,7 +92,10 @@ pub fn write(gb: u64) -> Written {
 }
 
 fn restart(Written { lab, confirmed_s, .. }: &mut Written) -> Measured {
-    let node_mb = |lab: &Lab| peak_mb_of(lab.cluster.pid(0).unwrap()).unwrap();
+    let node_mb = |lab: &Lab| {
+        let processes = harness::executor::with(lab.cluster.pid(0).unwrap());
+        processes.into_iter().map(|pid| peak_mb_of(pid).unwrap()).sum::<f64>()
+    };
     let mut peak_mb = node_mb(lab);
     let mut restarts_s = [0.0; RESTARTS].map(|_| {
         lab.cluster.kill(0);

@@ -158,6 +158,11 @@ pub fn peak_mb(lab: &Lab) -> f64 {
 /// The mean processor time of the nodes alone.
 pub fn nodes_s(lab: &Lab) -> f64 {
     let pids: Vec<u32> = (0..3).filter_map(|host| lab.cluster.pid(host)).collect();
-    let seconds = |pid: &u32| process_times(&pid.to_string())[..2].iter().sum::<f64>();
-    pids.iter().map(seconds).sum::<f64>() / pids.len() as f64
+    let seconds = |pid: u32| process_times(&pid.to_string())[..2].iter().sum::<f64>();
+    pids.iter()
+        .copied()
+        .flat_map(harness::executor::with)
+        .map(seconds)
+        .sum::<f64>()
+        / pids.len() as f64
 }

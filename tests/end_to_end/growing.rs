@@ -10,7 +10,8 @@ const REGION_KIB: u64 = (4096 - 512) << 10;
 
 /// MiB that the host has given node `index` for pluggable memory.
 fn resident_mib(lab: &Lab, index: usize) -> u64 {
-    let maps = std::fs::read_to_string(format!("/proc/{}/smaps", lab.cluster.pid(index).unwrap())).unwrap();
+    let executor = harness::executor::of(lab.cluster.pid(index).unwrap());
+    let maps = std::fs::read_to_string(format!("/proc/{executor}/smaps")).unwrap();
     let all = |name: &'static str| {
         let values = maps.lines().filter_map(move |line| line.strip_prefix(name));
         values.map(|value| value.trim_end_matches("kB").trim().parse::<u64>().unwrap())

@@ -19,6 +19,7 @@ mod drill;
 mod durability;
 mod events;
 mod evict;
+mod executor;
 mod faults;
 mod full;
 mod gray;

@@ -30,7 +30,7 @@ fn linux_gets_processors_and_loses_a_node() {
     let Some(mut lab) = Lab::start(&setup) else { return };
     let mut console = Terminal::open(&lab, 0);
     console.wait_for("quorate# ", 5 * TIMEOUT);
-    let pid = lab.cluster.pid(0).unwrap();
+    let pid = harness::executor::of(lab.cluster.pid(0).unwrap());
     let helpers = std::thread::available_parallelism().unwrap().get().min(3) - 1;
     assert_eq!(
         filters(pid, "processor"),

@@ -45,7 +45,7 @@ const WITHOUT_PORTS: Release = Release {
     hardware: HARDWARE_OF_0_2,
 };
 const LATEST: Release = Release {
-    build: &["d122213"],
+    build: &[harness::lab::LATEST_RELEASE],
     version: "0.4.0",
     hardware: 3,
 };

@@ -46,9 +46,11 @@ fn the_status_names_a_slow_disk_link_and_processor_of_other_hosts() {
 
     let (pid, conversation) = (lab.cluster.pid(1).unwrap(), lab.converse());
     let core = nix::sched::sched_getcpu().unwrap().to_string();
-    sh(&format!(
-        "taskset -acp {core} {pid}; renice -n 15 -p $(ls /proc/{pid}/task) || true"
-    ));
+    for pid in harness::executor::with(pid) {
+        sh(&format!(
+            "taskset -acp {core} {pid}; renice -n 15 -p $(ls /proc/{pid}/task) || true"
+        ));
+    }
     let spin = "while ((SECONDS < 150)); do :; done";
     let mut busy = Command::new("taskset")
         .args(["-c", &core, "bash", "-c", spin])
@@ -59,6 +61,34 @@ fn the_status_names_a_slow_disk_link_and_processor_of_other_hosts() {
     assert_eq!(conversation.finish().broken, None);
     assert!(lab.log(1).contains("is slow on this host"));
     assert!(lab.json(0, "status")["hosts"][0]["free_disk_bytes"].as_u64() > Some(0));
+}
+
+fn now_ns() -> Option<u64> {
+    Some(SystemTime::UNIX_EPOCH.elapsed().unwrap().as_nanos() as u64)
+}
+
+fn created_ns(lab: &Lab, index: usize) -> Option<u64> {
+    let all: serde_json::Value = serde_json::from_str(&lab.prints(index, &["snapshot", "list", "--json"])).unwrap();
+    all[0]["created_ns"].as_u64()
+}
+
+#[test]
+#[ignore = "make soak"]
+fn a_snapshot_has_the_real_time_after_a_pause_that_is_not_made_up() {
+    let Some(lab) = Lab::start(&Setup::on(StoreKind::Postgres)) else {
+        return;
+    };
+    let server = lab.postgres().pid();
+    sh(&format!(
+        "kill -STOP {server}; pkill -STOP -P {server}; sleep 8; pkill -CONT -P {server}; kill -CONT {server}"
+    ));
+    lab.wait_answering();
+    let before = now_ns().map(|ns| ns - 1_000_000_000); // the time of the entry before counts
+    lab.prints(0, &["snapshot", "create", "late"]);
+    let real = before..now_ns();
+    for index in 0..3 {
+        lab.wait("the real time", || real.contains(&created_ns(&lab, index)));
+    }
 }
 
 #[test]
@@ -89,11 +119,6 @@ fn a_store_that_hangs_is_named_and_times_are_real_afterwards() {
     sh(&format!("pkill -CONT -P {server}; kill -CONT {server}"));
     lab.wait_answering();
 
-    let now_ns = || Some(SystemTime::UNIX_EPOCH.elapsed().unwrap().as_nanos() as u64);
-    let created_ns = |lab: &Lab, index| {
-        let all: serde_json::Value = serde_json::from_str(&lab.prints(index, &["snapshot", "list", "--json"])).unwrap();
-        all[0]["created_ns"].as_u64()
-    };
     let before = now_ns();
     lab.prints(0, &["snapshot", "create", "late"]);
     let real = before..now_ns();

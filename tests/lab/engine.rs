@@ -49,7 +49,7 @@ fn there_is_a_way_out(nodes: usize) {
         return skip("this host has no x86-64-v3, and so no direct blocks");
     }
     let Some(mut site) = Site::start(nodes) else { return };
-    let maps = fs::read_to_string(format!("/proc/{}/maps", site.node_pid("a"))).unwrap();
+    let maps = fs::read_to_string(format!("/proc/{}/maps", site.executor_pid("a"))).unwrap();
     assert!(!maps.contains(" rwx"), "{maps}");
 
     site.press('x');

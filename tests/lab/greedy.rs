@@ -98,9 +98,9 @@ impl Site {
         self.lab.wait(words, says);
     }
 
-    pub fn node_pid(&self, host: &str) -> u32 {
+    pub fn executor_pid(&self, host: &str) -> u32 {
         let marker = self.lab.root(host).display().to_string();
-        let is_node = |pid: &u32| {
+        let is_executor = |pid: &u32| {
             let tasks = fs::read_dir(format!("/proc/{pid}/task"))
                 .into_iter()
                 .flatten()
@@ -113,6 +113,6 @@ impl Site {
         fs::write(self.file(host, "marker"), &marker).unwrap();
         let pids = fs::read_dir("/proc").unwrap().flatten();
         let mut pids = pids.filter_map(|it| it.file_name().to_str()?.parse().ok());
-        pids.find(is_node).unwrap()
+        pids.find(is_executor).unwrap()
     }
 }

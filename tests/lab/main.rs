@@ -90,8 +90,8 @@ fn what_happens_to_hosts() {
     assert_eq!(warnings(&lab), before, "a check was taken for a peer");
     check_explains_a_failed_service(&mut lab);
 
-    let task = "/proc/$(systemctl show -p MainPID --value quorate@door)/task";
-    let filters = format!("for task in {task}/*; do echo $(cat $task/comm; grep Seccomp_filters $task/status); done");
+    let tasks = "/proc/$(systemctl show -P MainPID quorate@door)/task/* /proc/$(pgrep -x quorate-guest)/task/*";
+    let filters = format!("for task in {tasks}; do echo $(cat $task/comm; grep Seccomp_filters $task/status); done");
     let filters = lab.on("b", &filters);
     let of = |thread: &str| -> u32 {
         let line = filters.lines().find_map(|line| line.strip_prefix(thread)).unwrap();
@@ -103,7 +103,7 @@ fn what_happens_to_hosts() {
     };
     assert_eq!(
         of("executor"),
-        of("quorate") + 1,
+        of("quorate ") + 1,
         "the guest's thread is confined: {filters}"
     );
 

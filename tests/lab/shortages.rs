@@ -45,7 +45,7 @@ impl Site {
     }
 
     fn resident_mib(&self, host: &str) -> u64 {
-        let status = fs::read_to_string(format!("/proc/{}/status", self.node_pid(host))).unwrap();
+        let status = fs::read_to_string(format!("/proc/{}/status", self.executor_pid(host))).unwrap();
         let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).unwrap();
         line.split_whitespace().next().unwrap().parse::<u64>().unwrap() >> 10
     }
@@ -227,7 +227,7 @@ fn a_large_guest_harms_no_sound_host() {
     site.is_well();
 
     let archive_mib = |host| site.file(host, "door.store/archive.sqlite").metadata().unwrap().len() >> 20;
-    flip_bits(site.node_pid("c"));
+    flip_bits(site.executor_pid("c"));
     site.lab.wait("the eviction", |lab| {
         lab.try_on("c", "systemctl is-failed quorate@door").is_ok()
     });

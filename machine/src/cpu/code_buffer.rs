@@ -42,16 +42,18 @@ pub(crate) fn address_bytes_min(guest: &[MemoryBlock], processors: u8) -> u64 {
 
 /// For this process and each processor of a guest with this memory, in MiB.
 pub(super) fn mebibytes(guest: &[MemoryBlock], processors: u8) -> u16 {
-    let allowed = fs::read_to_string("/proc/self/cgroup")
-        .ok()
-        .and_then(|groups| limit(Path::new(CGROUPS), &groups));
-    let memory = host_bytes().min(allowed.unwrap_or(u64::MAX));
+    let memory = host_bytes().min(crate::host_files::MEMORY_LIMIT.unwrap_or(u64::MAX));
     let least = bytes_min(guest);
     let mut bytes = (memory / SHARE / u64::from(processors)).clamp(least, BYTES_MAX);
     while bytes > least && ask_for((VIEWS + 1) * bytes).is_err() {
         bytes = least.max(bytes / 2);
     }
     u16::try_from(bytes >> 20).expect("at most 1 GiB")
+}
+
+/// Of this process's control groups.
+pub(crate) fn memory_limit() -> Option<u64> {
+    limit(Path::new(CGROUPS), &fs::read_to_string("/proc/self/cgroup").ok()?)
 }
 
 fn host_bytes() -> u64 {

@@ -24,6 +24,8 @@ pub(crate) use overlay::frozen::FrozenBlocks;
 pub(crate) use overlay::lost::Pattern;
 pub use overlay::{Mark, Overlay};
 pub use scratch::{Contents, Hold, IN_MEMORY_MAX, Lent, Scratch, Slot, Slots};
+#[doc(hidden)]
+pub use scratch::{Hashed, Lender, Loans};
 
 use crate::Digest;
 use std::fmt;

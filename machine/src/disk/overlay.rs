@@ -24,7 +24,7 @@ use std::sync::{Arc, OnceLock};
 /// disk of 1 GiB) against what one write makes to be hashed again (8 KiB of hashes).
 const GROUP_BLOCKS: u32 = 256;
 /// Blocks that leave memory together.
-const SPILLED_AT_ONCE: usize = 16;
+const SPILLED_AT_ONCE: usize = 64;
 /// Stands for the hash of a block of zeroes.
 const ZERO_HASH: Digest = [0; 32];
 /// What a block counts that holds something, and one of zeroes: about as much as it takes.
@@ -437,20 +437,17 @@ impl Overlay {
                 continue;
             };
             // The hash is computed while the bytes are at hand.
-            if block.is_in_memory()
-                && let Some(slot) = self.disk.slots.take_offered(block.hash())
-            {
-                block.held = Some(Held::Scratch(slot));
-            }
-            match block.held.take() {
-                Some(Held::Memory(bytes)) => {
+            let hash = block.is_in_memory().then(|| *block.hash());
+            match (hash, block.held.take()) {
+                (Some(hash), Some(Held::Memory(bytes))) => {
                     numbers.push(number);
-                    contents.push(bytes);
+                    contents.push((hash, bytes));
                 }
-                other => block.held = other,
+                (_, other) => block.held = other,
             }
         }
-        for (number, slot) in numbers.into_iter().zip(self.disk.slots.store(&contents)) {
+        let blocks = Vec::from_iter(contents.iter().map(|(hash, bytes)| (*hash, &**bytes)));
+        for (number, slot) in numbers.into_iter().zip(self.disk.slots.store(&blocks)) {
             block_mut(&mut self.groups, number).expect("it was just there").held = Some(Held::Scratch(slot));
         }
     }

@@ -7,6 +7,8 @@
 //! Which blocks are in memory, and which slots the others have, depends on the host. So neither may ever show in a digest, in a
 //! saved machine, or to the guest.
 
+mod loans;
+
 use super::BLOCK_BYTES;
 use crate::Digest;
 use std::borrow::Cow;
@@ -14,6 +16,11 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+pub use loans::{Lender, Loans};
+
+/// A block's hash and contents.
+pub type Hashed<'a> = (Digest, &'a [u8; BLOCK_BYTES]);
 
 /// Blocks of a disk that are in memory at most, unless the caller chooses otherwise: 64 MiB. Few guests write more than that all
 /// the time.
@@ -58,6 +65,8 @@ pub struct Slots {
     room: Mutex<Room>,
     /// By the first byte of their hashes, so that nobody has a lock for long.
     offered: Vec<Mutex<Offered>>,
+    /// If there is one, it has the room, and writes the blocks.
+    lender: Option<Box<dyn Lender>>,
 }
 
 /// See [`Slots::offer`]. Those that are free again are removed when there are twice as many as after the last time.
@@ -107,11 +116,22 @@ pub struct Hold {
 impl Slots {
     /// `in_memory_max`: how many blocks each disk keeps in memory before it uses `scratch`.
     pub fn new(scratch: Box<dyn Scratch>, in_memory_max: usize) -> Arc<Slots> {
+        Slots::over(scratch, in_memory_max, None)
+    }
+
+    /// Slots that `lender` fills and frees. They only read `scratch`.
+    #[doc(hidden)]
+    pub fn borrowed(scratch: Box<dyn Scratch>, in_memory_max: usize, lender: Box<dyn Lender>) -> Arc<Slots> {
+        Slots::over(scratch, in_memory_max, Some(lender))
+    }
+
+    fn over(scratch: Box<dyn Scratch>, in_memory_max: usize, lender: Option<Box<dyn Lender>>) -> Arc<Slots> {
         Arc::new(Slots {
             scratch,
             in_memory_max,
             room: Mutex::default(),
             offered: (0..=u8::MAX).map(|_| Mutex::default()).collect(),
+            lender,
         })
     }
 
@@ -163,7 +183,7 @@ impl Slots {
             .unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn take_offered(self: &Arc<Slots>, hash: &Digest) -> Option<Slot> {
+    fn take_offered(self: &Arc<Slots>, hash: &Digest) -> Option<Slot> {
         let (used, slots) = (
             Some(self.offered(hash).slots.remove(hash)?.upgrade()?),
             Arc::clone(self),
@@ -212,13 +232,25 @@ impl Slots {
         self.in_memory_max
     }
 
+    /// A slot for each of these `blocks`: one that was [offered](Slots::offer), or a free one.
+    #[doc(hidden)]
+    pub fn store(self: &Arc<Slots>, blocks: &[Hashed<'_>]) -> Vec<Slot> {
+        if let Some(lender) = &self.lender {
+            return lender.store(blocks).into_iter().map(|it| self.adopt(it)).collect();
+        }
+        let offered = Vec::from_iter(blocks.iter().map(|(hash, _)| self.take_offered(hash)));
+        let others = blocks.iter().zip(&offered).filter(|(_, slot)| slot.is_none());
+        let mut written = self.write(&Vec::from_iter(others.map(|(it, _)| &it.1[..]))).into_iter();
+        let slots = offered.into_iter().filter_map(|slot| slot.or_else(|| written.next()));
+        slots.collect()
+    }
+
     /// Writes each block to a free slot, together where the slots follow each other: that takes half the time.
-    pub(super) fn store(self: &Arc<Slots>, blocks: &[Box<[u8; BLOCK_BYTES]>]) -> Vec<Slot> {
+    fn write(self: &Arc<Slots>, blocks: &[&[u8]]) -> Vec<Slot> {
         let numbers = self.room().take(blocks.len());
         let mut rest = blocks;
         for run in numbers.chunk_by(|number, next| number + 1 == *next) {
             let (blocks, later) = rest.split_at(run.len());
-            let blocks: Vec<&[u8]> = blocks.iter().map(|block| &block[..]).collect();
             self.scratch.write(run[0], &blocks.concat());
             rest = later;
         }
@@ -228,6 +260,15 @@ impl Slots {
     /// Reads slots that follow each other.
     pub(super) fn read(&self, first: u32, buffer: &mut [u8]) {
         self.scratch.read(first, buffer);
+    }
+
+    fn give_back(&self, used: Use) {
+        if let Some(lender) = &self.lender {
+            return lender.give_back(used.number);
+        }
+        let mut room = self.room();
+        let until = room.holds_made;
+        room.give_back(used, until);
     }
 
     fn room(&self) -> MutexGuard<'_, Room> {
@@ -310,9 +351,7 @@ pub struct Lent {
 impl Drop for Lent {
     fn drop(&mut self) {
         if let Some(used) = self.used.take().and_then(Arc::into_inner) {
-            let mut room = self.slots.room();
-            let until = room.holds_made;
-            room.give_back(used, until);
+            self.slots.give_back(used);
         }
     }
 }

@@ -79,8 +79,8 @@ fn host_page_bytes() -> usize {
 pub struct Ram {
     pages: Arc<Pages>,
     length: usize,
-    /// Which pages the host has; opened when the memory is made, because the thread that asks later may open nothing.
-    pagemap: Option<File>,
+    /// Which pages the host has.
+    pagemap: Option<&'static File>,
 }
 
 impl Ram {
@@ -94,7 +94,7 @@ impl Ram {
         Ram {
             pages: Arc::new(Pages::new(length)),
             length,
-            pagemap: File::open("/proc/self/pagemap").ok(),
+            pagemap: crate::host_files::PAGEMAP.as_ref(),
         }
     }
 
@@ -143,7 +143,7 @@ impl Ram {
     /// Which pages the host has, in memory or swapped out (Linux' Documentation/admin-guide/mm/pagemap.rst): the others
     /// are zero. This reads an entry for each page.
     fn touched(&self) -> Option<Vec<Range<usize>>> {
-        let (unit, pagemap) = (host_page_bytes(), self.pagemap.as_ref()?);
+        let (unit, pagemap) = (host_page_bytes(), self.pagemap?);
         let (first, count) = (self.as_ptr() as usize / unit, self.length.div_ceil(unit));
         let page = |number: usize| (number * unit).min(self.length) / PAGE_BYTES;
         let mut entries = vec![[0; PAGEMAP_ENTRY_BYTES]; count.min(PAGEMAP_ENTRIES_MAX)];
@@ -165,11 +165,7 @@ impl Ram {
     /// Some hosts give huge pages only on request, and a large heap is much slower without them. Other hosts are not asked,
     /// because a page fault could then wait for them to compact their memory.
     pub fn prefer_huge_pages(&self) {
-        static ON_REQUEST: std::sync::LazyLock<bool> = std::sync::LazyLock::new(|| {
-            std::fs::read_to_string("/sys/kernel/mm/transparent_hugepage/enabled")
-                .is_ok_and(|it| it.contains("[madvise]"))
-        });
-        if self.length >= HUGE_PAGES_FROM_BYTES && *ON_REQUEST {
+        if self.length >= HUGE_PAGES_FROM_BYTES && *crate::host_files::HUGE_PAGES_ON_REQUEST {
             // SAFETY: as below.
             unsafe { libc::madvise(self.as_ptr().cast(), self.length, libc::MADV_HUGEPAGE) };
         }

@@ -73,10 +73,7 @@ fn scan(pagemap: RawFd, ram: &Ram) -> io::Result<Vec<Range<usize>>> {
 /// All pages that may hold something.
 pub(super) fn look(ram: &Ram) -> Vec<Range<usize>> {
     // A scan skips what the host has no page tables for.
-    let scanned = ram
-        .pagemap
-        .as_ref()
-        .and_then(|pagemap| scan(pagemap.as_raw_fd(), ram).ok());
+    let scanned = ram.pagemap.and_then(|pagemap| scan(pagemap.as_raw_fd(), ram).ok());
     let all = || std::iter::once(0..ram.length / PAGE_BYTES).collect();
     scanned.or_else(|| ram.touched()).unwrap_or_else(all)
 }

@@ -206,6 +206,9 @@ enum Command {
     /// Drop a node's carrier if the node hangs; the node starts this process
     #[command(hide = true)]
     Guard,
+    /// Run a node's guest; the node starts this process
+    #[command(hide = true)]
+    Executor,
 }
 
 /// What `quorate guest` can do.
@@ -307,7 +310,10 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
             .for_each(|file| _ = quorate_manage::events::post(file, event.clone()));
     });
     event.into_iter().for_each(post);
-    if !matches!(cli.command, Command::Run(_) | Command::Store(_) | Command::Recorder) {
+    if !matches!(
+        cli.command,
+        Command::Run(_) | Command::Executor | Command::Store(_) | Command::Recorder
+    ) {
         logging::start_quiet();
         quorate_manage::report::to(&output::Terminal);
         quorate_guest::files::progress::observe(meter::show);
@@ -434,6 +440,7 @@ fn dispatch(cli: Cli, own: Result<PathBuf, Failure>) -> Result<(), Failure> {
         Command::Completions { shell } => completions(shell),
         Command::Man { folder } => man(&folder),
         Command::Guard => run_guard(),
+        Command::Executor => run::executor(),
     }
 }
 

@@ -85,6 +85,12 @@ pub(super) fn start(settings: &LogSettings) {
     };
 }
 
+/// For an executor. Its node reads the level and the text, and logs them as its settings say.
+pub(super) fn start_for_node() {
+    let builder = tracing_subscriber::fmt().with_writer(io::stderr).with_ansi(false);
+    let _ = builder.without_time().with_target(false).try_init();
+}
+
 /// For commands that answer one question: warnings only, and none about what the command tries again by itself.
 pub(super) fn start_quiet() {
     start(&LogSettings {

@@ -28,12 +28,26 @@ pub(super) struct RunArgs {
     hops: u8,
 }
 
+/// Runs the guest of the node that has started this process.
+pub(super) fn executor() -> Result<(), Failure> {
+    logging::start_for_node();
+    let failed = |error: std::io::Error| {
+        Failure::io(
+            &error,
+            format!("run a node's guest: {error}"),
+            "only `quorate run` starts this",
+        )
+    };
+    node::executor::main().map_err(failed)
+}
+
 /// Runs the node until SIGTERM, which drains it, or SIGINT.
 pub(super) fn run(file: &Path, arguments: &RunArgs) -> Result<(), Failure> {
     let config = Config::at_start(file).map_err(ConfigError::of_service)?;
     check_restored(file, &config, Exit::Config)?;
     let guest = config.cluster.guest.clone();
     logging::start(&config.log);
+    node::executor::use_processes().map_err(|error| Failure::io(&error, format!("start a thread: {error}"), ""))?;
     let launch = Launch {
         settings_file: file.to_owned(),
         is_successor: arguments.successor,

@@ -1,12 +1,8 @@
-//! Restricts the system calls of a thread (seccomp).
+//! Restricts the system calls of what runs a guest (seccomp).
 //!
-//! The executor's thread runs the guest: machine code that was translated from the guest's memory, which may contain data
-//! from attackers. An attacker who escapes from the engine controls this thread. The service's unit already restricts the
-//! whole process; this filter also denies everything that only other threads need. The thread keeps its memory, the TAPs,
-//! the disk files and its channels. It cannot open files or sockets, start processes, or send signals to other processes.
-//!
-//! Threads share their memory, so this is only a second line of defence: an attacker who can write to any address can make
-//! other threads act for him.
+//! A guest's machine code may come from attackers. One who escapes from the engine controls the thread, and through its memory the whole
+//! process. So a node's guest runs in a process that has no keys, and that can open no file and no socket, start no process, and signal
+//! no other one. A replay confines only the guest's threads, which is a second line of defence.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +11,7 @@ use seccompiler::{
     apply_filter,
 };
 
-/// What the executor's thread needs: measured with strace(1), and what the C library may use instead on another host.
+/// What each thread needs that runs a guest: measured with strace(1), and what the C library may use instead on another host.
 const ALLOWED: &[libc::c_long] = &[
     // memory
     libc::SYS_brk,
@@ -24,18 +20,14 @@ const ALLOWED: &[libc::c_long] = &[
     libc::SYS_mprotect,
     libc::SYS_mremap,
     libc::SYS_munmap,
-    // what is open: TAPs, disk images, what was written to disks, the journal, the kernel's lists of written pages
+    // what is open
     libc::SYS_close,
-    libc::SYS_fcntl,
     libc::SYS_fstat,
-    libc::SYS_ioctl,
     libc::SYS_lseek,
     libc::SYS_memfd_create,
     libc::SYS_pread64,
-    libc::SYS_pwrite64,
     libc::SYS_read,
     libc::SYS_readv,
-    libc::SYS_sendmsg,
     libc::SYS_sendto,
     libc::SYS_write,
     libc::SYS_writev,
@@ -64,6 +56,23 @@ const ALLOWED: &[libc::c_long] = &[
     libc::SYS_sigaltstack,
 ];
 
+/// A thread that uses the guest's files itself also needs these.
+const FOR_FILES: &[libc::c_long] = &[libc::SYS_fcntl, libc::SYS_ioctl, libc::SYS_pwrite64, libc::SYS_sendmsg];
+
+/// An executor also waits for its node, takes descriptors from it, and asks for the size of the host's memory and its own priority.
+const FOR_EXECUTOR: &[libc::c_long] = &[
+    libc::SYS_getpriority,
+    libc::SYS_ppoll,
+    libc::SYS_recvfrom,
+    libc::SYS_recvmsg,
+    libc::SYS_sysinfo,
+];
+
+/// The only ioctl(2) of an executor: it lists the pages that a process has (Linux' Documentation/admin-guide/mm/pagemap.rst).
+const PAGEMAP_SCAN: u64 = 0xc060_6610;
+
+type Rules = BTreeMap<libc::c_long, Vec<SeccompRule>>;
+
 /// Why a thread is not confined.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfineError {
@@ -81,10 +90,53 @@ pub enum ConfineError {
 /// # Errors
 /// The kernel or the processor does not support such filters.
 pub fn to_what_is_open() -> Result<(), ConfineError> {
-    let mut rules: BTreeMap<_, _> = ALLOWED.iter().map(|call| (*call, Vec::new())).collect();
+    install(rules(FOR_FILES)?)
+}
+
+/// The same for the first thread of an executor. It can also make threads, which are confined like itself.
+///
+/// # Errors
+/// See [`to_what_is_open`].
+#[doc(hidden)]
+pub fn as_executor() -> Result<(), ConfineError> {
+    let (mut rules, thread) = (rules(FOR_EXECUTOR)?, libc::CLONE_THREAD as u64);
+    let is = |argument: u8, value: u64| condition(argument, SeccompCmpOp::Eq, value);
+    for (call, conditions) in [
+        (
+            libc::SYS_clone,
+            vec![condition(0, SeccompCmpOp::MaskedEq(thread), thread)?],
+        ),
+        (libc::SYS_fcntl, vec![is(1, libc::F_GETFD as u64)?]),
+        (libc::SYS_ioctl, vec![is(1, PAGEMAP_SCAN)?]),
+        (libc::SYS_prctl, vec![is(0, libc::PR_SET_NAME as u64)?]),
+        (
+            libc::SYS_setpriority,
+            vec![is(0, libc::PRIO_PROCESS.into())?, is(1, 0)?],
+        ),
+    ] {
+        rules.insert(call, vec![SeccompRule::new(conditions)?]);
+    }
+    install(rules)
+}
+
+fn condition(argument: u8, comparison: SeccompCmpOp, value: u64) -> Result<SeccompCondition, ConfineError> {
+    Ok(SeccompCondition::new(
+        argument,
+        SeccompCmpArgLen::Dword,
+        comparison,
+        value,
+    )?)
+}
+
+fn rules(further: &[libc::c_long]) -> Result<Rules, ConfineError> {
+    let mut rules: Rules = ALLOWED.iter().chain(further).map(|call| (*call, Vec::new())).collect();
     // abort(3) signals its own process.
-    let own = SeccompCondition::new(0, SeccompCmpArgLen::Dword, SeccompCmpOp::Eq, std::process::id().into())?;
+    let own = condition(0, SeccompCmpOp::Eq, std::process::id().into())?;
     rules.insert(libc::SYS_tgkill, vec![SeccompRule::new(vec![own])?]);
+    Ok(rules)
+}
+
+fn install(rules: Rules) -> Result<(), ConfineError> {
     let unknown = SeccompAction::Errno(libc::ENOSYS as u32);
     let filter = SeccompFilter::new(rules, unknown, SeccompAction::Allow, std::env::consts::ARCH.try_into()?)?;
     let program: BpfProgram = filter.try_into()?;
@@ -103,6 +155,28 @@ mod tests {
     use nix::unistd::getppid;
 
     use super::*;
+
+    #[test]
+    fn an_executor_makes_threads_that_get_nothing_new_either() {
+        let (socket, parent) = (UdpSocket::bind("127.0.0.1:0").unwrap(), getppid());
+        let attempts = move || -> [io::Result<()>; 7] {
+            [
+                File::open("/proc/self/exe").map(drop),
+                UdpSocket::bind("127.0.0.1:0").map(drop),
+                socket.set_nonblocking(true),
+                socket.try_clone().map(drop),
+                Command::new("true").status().map(drop),
+                kill(parent, None).map_err(io::Error::from),
+                nix::sys::prctl::set_pdeathsig(None).map_err(io::Error::from),
+            ]
+        };
+        let confined = std::thread::spawn(move || {
+            as_executor().unwrap();
+            std::thread::spawn(attempts).join().unwrap()
+        });
+        let errors = confined.join().unwrap().map(|it| it.unwrap_err().raw_os_error());
+        assert_eq!(errors, [Some(libc::ENOSYS); 7]);
+    }
 
     #[test]
     fn a_confined_thread_keeps_what_it_has_and_gets_nothing_new() {

@@ -11,6 +11,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicI32, AtomicU64, Ordering::Relaxed};
 
 use nix::sys::signal::{SaFlags, SigAction, SigHandler, SigSet, Signal, raise, sigaction};
+use serde::{Deserialize, Serialize};
 
 const SIGNALS: [Signal; 5] = [
     Signal::SIGSEGV,
@@ -34,7 +35,7 @@ thread_local! {
 }
 
 /// One line of the file: these numbers, in decimal.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Crash {
     /// The entry.
     pub index: u64,

@@ -2,6 +2,8 @@
 
 pub mod build;
 #[doc(hidden)]
+pub mod child;
+#[doc(hidden)]
 pub mod claims;
 pub mod clock;
 pub mod confine;

@@ -1,5 +1,6 @@
 //! What a client gets from real servers: on the default installation, and on the [`Side`]s that it is compared with.
 
+pub mod requests;
 mod router;
 mod sides;
 

@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use harness::lab::guests::built_with;
-use harness::lab::{HARDWARE_OF_0_3, Lab, Setup, StoreKind, TIMEOUT, debian_on};
+use harness::lab::{Lab, Setup, StoreKind, TIMEOUT, debian_on};
 use harness::shell::sh;
 use quorate::demo::debian::Boot;
 use quorate::demo::ssh;
@@ -33,7 +33,9 @@ pub enum Side {
     /// The same with the program of [`RELEASE`].
     Release,
     Qemu,
-    /// One node of the [latest release](latest::RELEASE).
+    /// Three hosts with the latest release.
+    LatestInstalled,
+    /// One node of the latest release.
     Latest,
     OneNode,
     /// On one node.
@@ -47,6 +49,7 @@ impl Side {
             "installed",
             "release",
             "qemu",
+            "latest_installed",
             "latest",
             "one_node",
             "two_vcpus",
@@ -59,8 +62,9 @@ pub struct Guests {
     programs: PathBuf,
     release: Option<PathBuf>,
     latest: Option<PathBuf>,
-    /// With one vCPU, with two, and as the releases have it.
-    booted: [Option<Booted>; 3],
+    one_vcpu: Option<Booted>,
+    two_vcpus: Option<Booted>,
+    as_released: Option<Booted>,
 }
 
 enum Machine {
@@ -83,12 +87,11 @@ impl Guests {
         let booted = |cpus: u8| Booted::with_disk(&programs.join("disk.img"), cpus);
         Guests {
             release: has(&[Side::Release]).then(|| built_with("tests/released/program", &[RELEASE])),
-            latest: has(&[Side::Latest]).then(latest::program),
-            booted: [
-                has(&[Side::Installed, Side::OneNode]).then(|| booted(1)),
-                has(&[Side::TwoVcpus]).then(|| booted(2)),
-                has(&[Side::Release, Side::Latest]).then(|| Booted::released_with_disk(&programs.join("disk.img"))),
-            ],
+            latest: has(&[Side::Latest, Side::LatestInstalled]).then(latest::program),
+            one_vcpu: has(&[Side::Installed, Side::OneNode]).then(|| booted(1)),
+            two_vcpus: has(&[Side::TwoVcpus]).then(|| booted(2)),
+            as_released: has(&[Side::Release, Side::Latest, Side::LatestInstalled])
+                .then(|| Booted::released_with_disk(&programs.join("disk.img"))),
             programs,
         }
     }
@@ -116,26 +119,16 @@ impl Guests {
     }
 
     fn cluster(&self, side: Side, is_bridged: bool) -> Lab {
-        let (booted, program) = match side {
-            Side::Release => (2, self.release.clone()),
-            Side::Latest => (2, self.latest.clone()),
-            _ => (usize::from(side == Side::TwoVcpus), None),
+        let (booted, program, nodes) = match side {
+            Side::Installed => (&self.one_vcpu, None, 3),
+            Side::Release => (&self.as_released, self.release.clone(), 3),
+            Side::LatestInstalled => (&self.as_released, self.latest.clone(), 3),
+            Side::Latest => (&self.as_released, self.latest.clone(), 1),
+            Side::TwoVcpus => (&self.two_vcpus, None, 1),
+            _ => (&self.one_vcpu, None, 1),
         };
-        let usual = self.booted[booted].as_ref().unwrap().setup(StoreKind::BuiltIn);
-        let setup = Setup {
-            nodes: if [Side::Installed, Side::Release].contains(&side) {
-                3
-            } else {
-                1
-            },
-            hardware: if program.is_some() {
-                HARDWARE_OF_0_3
-            } else {
-                usual.hardware
-            },
-            program,
-            ..usual
-        };
+        let usual = booted.as_ref().unwrap().setup(StoreKind::BuiltIn);
+        let setup = Setup { nodes, ..usual }.with_release(program);
         if !is_bridged {
             return start(&setup);
         }

@@ -1,4 +1,4 @@
-//! Bits of a guest's memory, turned over from outside, as by a broken memory module: through the node's process, which needs
+//! Bits of a guest's memory, turned over from outside, as by a broken memory module: through its executor's process, which needs
 //! nothing in the program under test.
 
 use std::fs::{self, File};
@@ -28,7 +28,8 @@ fn guest_memory(pid: u32) -> Vec<Range<u64>> {
 }
 
 /// Turns over a bit in each of `FLIPS` pages that hold something, spread over the guest's memory.
-pub fn flip_bits(pid: u32) {
+pub fn flip_bits(node: u32) {
+    let pid = crate::executor::of(node);
     let memory = guest_memory(pid);
     let file = File::options()
         .read(true)

@@ -10,6 +10,7 @@ mod cable;
 pub mod certificates;
 pub mod conversation;
 pub mod disk;
+pub mod executor;
 pub mod flip;
 pub mod flood;
 pub mod gateway;

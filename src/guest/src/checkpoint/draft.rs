@@ -149,7 +149,8 @@ impl Draft {
     }
 
     /// It lacks its blocks and its digest.
-    pub(crate) fn outline(guest: &Guest, base: Option<Index>, record: &mut Record) -> Draft {
+    #[doc(hidden)]
+    pub fn outline(guest: &Guest, base: Option<Index>, record: &mut Record) -> Draft {
         record.shorten();
         Draft {
             index: guest.applied(),

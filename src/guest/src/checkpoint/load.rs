@@ -11,6 +11,7 @@ use quorate_store::checkpoints::{AtHand, Header, Place, Store, description, spac
 use quorate_store::transfer::{Page, Pages, Source, Stopped, Whole, transfer};
 use tracing::{info, warn};
 
+use super::Built;
 use super::vouch::{Trust, is_vouched};
 use crate::state::{Guest, GuestAssembly, GuestError, NetworkConfig};
 
@@ -18,9 +19,9 @@ use crate::state::{Guest, GuestAssembly, GuestError, NetworkConfig};
 const SAY_EVERY: u64 = 16 * 1024;
 
 /// A guest at a checkpoint, and the position from which its node follows the log.
-pub struct Loaded {
+pub struct Loaded<G = Guest> {
     /// The guest.
-    pub guest: Guest,
+    pub guest: G,
     /// The checkpoint's entry, and the roll there.
     pub start: Start,
 }
@@ -219,7 +220,7 @@ pub async fn at<S: Store + Log>(
 }
 
 /// `guest` with its entry, which is at `index`.
-pub(crate) async fn in_log(store: &impl Log, guest: Guest, index: Index) -> Result<Loaded, LoadError> {
+pub(crate) async fn in_log<G: Built>(store: &impl Log, guest: G, index: Index) -> Result<Loaded<G>, LoadError> {
     let damaged = |what: String| LoadError::Damaged { index, what };
     let end = entry(store, index).await?.map_err(|error| damaged(error.to_string()))?;
     let end = end.ok_or_else(|| damaged("the log does not have its entry any more".into()))?;

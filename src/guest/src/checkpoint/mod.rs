@@ -17,6 +17,7 @@
 //! 3. Everything that a retained checkpoint needs is kept: its blocks, their contents, and the log from its index on
 //!    ([`Removal`](quorate_store::Removal)).
 
+mod built;
 mod draft;
 pub mod evidence;
 pub mod load;
@@ -24,6 +25,8 @@ mod source;
 mod vouch;
 mod write;
 
+#[doc(hidden)]
+pub use built::Built;
 pub use draft::{Draft, Filled, Record};
 pub use load::{LoadError, Loaded};
 pub(crate) use quorate_store::copies::index::has_contents;

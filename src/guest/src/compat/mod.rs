@@ -14,6 +14,7 @@ use quorate_protocol::log::{Entry, Log};
 use quorate_store::Changes;
 
 use crate::checkpoint::{LoadError, Trust};
+use crate::copy::builder::Here;
 use crate::copy::load::{WholeLoader, WithCopy};
 use crate::copy::{Directory, LocalCopy};
 use crate::files::images::GuestFiles;
@@ -112,8 +113,9 @@ impl<S: Changes + Log> Loader<'_, S> {
         self.with(&self.definition.whole()).of_any_version().await
     }
 
-    fn with<'a>(&'a self, definition: &'a whole::Definition) -> WholeLoader<'a, S> {
+    fn with<'a>(&'a self, definition: &'a whole::Definition) -> WholeLoader<'a, S, Here> {
         WholeLoader {
+            builder: Here,
             directory: self.directory,
             store: self.store,
             definition,

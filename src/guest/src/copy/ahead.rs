@@ -18,11 +18,44 @@ use crate::state::Guest;
 /// 4 MiB. So much is also written at a time.
 const COPIED_MAX: usize = 1024;
 
+/// The blocks and the digest of a draft, in this order. They come while the guest runs on.
+pub trait Rest: Send {
+    /// Adds the blocks of the disks. `None`: the guest is gone.
+    fn add_disks(&mut self, draft: &mut Draft) -> Option<()>;
+
+    /// Further pages of the memory.
+    fn pages(&mut self) -> Option<Vec<FrozenPage>>;
+
+    /// Gives up the remaining pages. `None`: the digest is not complete yet.
+    fn digest(&mut self) -> Option<[u8; 32]>;
+}
+
+/// That of a guest in this process.
+struct Views {
+    disks: Option<FrozenDisks>,
+    memory: FrozenMemory,
+    digest: Box<dyn Fn() -> Option<StateDigest> + Send>,
+}
+
+impl Rest for Views {
+    fn add_disks(&mut self, draft: &mut Draft) -> Option<()> {
+        self.disks.take().map(|disks| draft.add(disks.blocks()))
+    }
+
+    fn pages(&mut self) -> Option<Vec<FrozenPage>> {
+        self.memory.next()
+    }
+
+    fn digest(&mut self) -> Option<[u8; 32]> {
+        self.memory.by_ref().for_each(drop);
+        (self.digest)().map(|it| it.digest)
+    }
+}
+
 /// A draft that lacks its blocks and its digest. Only this part stops the guest.
 pub struct Begun {
     draft: Draft,
-    disks: FrozenDisks,
-    memory: FrozenMemory,
+    rest: Box<dyn Rest>,
     row: Row,
     hold: Hold,
 }
@@ -32,15 +65,27 @@ impl Begun {
     pub fn new(
         copy: &LocalCopy,
         (guest, entry): (&mut Guest, &Entry),
+        digest: impl Fn() -> Option<StateDigest> + Send + 'static,
         base: Option<(Index, &Mark)>,
         record: &mut Record,
     ) -> Begun {
         let (base, mark) = base.unzip();
         guest.machine_mut().spill_to(&copy.slots);
-        Begun {
-            draft: Draft::outline(guest, base, record),
-            disks: guest.machine_mut().freeze_disks(mark),
+        let outline = Draft::outline(guest, base, record);
+        let views = Views {
+            disks: Some(guest.machine_mut().freeze_disks(mark)),
             memory: guest.machine_mut().freeze_memory(mark),
+            digest: Box::new(digest),
+        };
+        Begun::with(copy, entry, outline, Box::new(views))
+    }
+
+    /// The same for a guest that has just frozen its blocks, and has all those of its disks in `copy`.
+    #[must_use]
+    pub fn with(copy: &LocalCopy, entry: &Entry, outline: Draft, rest: Box<dyn Rest>) -> Begun {
+        Begun {
+            draft: outline,
+            rest,
             row: entry.to_row_again(),
             hold: copy.slots.hold(),
         }
@@ -66,35 +111,32 @@ impl Ahead {
         base: Option<(Index, &Mark)>,
         record: &mut Record,
     ) -> Taken {
-        let begun = Begun::new(copy, (guest, entry), base, record);
-        self.finish(copy, begun, || true, || Some(digest))
-            .expect("it always goes on")
+        let begun = Begun::new(copy, (guest, entry), move || Some(digest), base, record);
+        self.finish(copy, begun, || true, || true).expect("it always goes on")
     }
 
-    /// Adds the blocks, and then the `digest`. After each write to the file, it asks whether it `goes_on`.
+    /// Adds the blocks and the digest. After each write to the file, it asks whether it `goes_on`; while the digest is late, whether it `waits`.
     pub(super) fn finish(
         &mut self,
         copy: &LocalCopy,
         begun: Begun,
         goes_on: impl Fn() -> bool,
-        digest: impl FnOnce() -> Option<StateDigest>,
+        waits: impl Fn() -> bool,
     ) -> Option<Taken> {
         let Begun {
             mut draft,
-            disks,
-            memory,
+            mut rest,
             row,
             hold,
         } = begun;
-        draft.add(disks.blocks());
-        drop(disks);
+        rest.add_disks(&mut draft)?;
         if copy.base() != copy.checkpoint() {
             self.written = Arc::default(); // they may be what is damaged
         }
         let on_disks = on_disks(copy, &draft.lent);
         let (mut written, mut copied) = (PagesInFile::new(), Vec::new());
         let (mut flaw, free_bytes) = (None, copy.free_bytes());
-        for page in memory.flatten() {
+        for page in std::iter::from_fn(|| rest.pages()).flatten() {
             flaw = flaw.or(page.is_damaged.then_some(Flaw::Damaged));
             let FrozenPage {
                 number, hash, contents, ..
@@ -127,7 +169,7 @@ impl Ahead {
             }
         }
         add_memory(&mut draft, copied, &written);
-        draft.digest = digest()?.digest;
+        draft.digest = wait_for_digest(&mut *rest, waits)?;
         let pages = Arc::new(written);
         // The next draft's hold keeps these slots. That pays only if most of them stay as they are.
         self.written = if draft.base.is_none() {
@@ -142,6 +184,15 @@ impl Ahead {
             flaw,
             hold: Arc::new(hold),
         })
+    }
+}
+
+fn wait_for_digest(rest: &mut dyn Rest, waits: impl Fn() -> bool) -> Option<[u8; 32]> {
+    loop {
+        match rest.digest() {
+            None if waits() => {}
+            digest => return digest,
+        }
     }
 }
 

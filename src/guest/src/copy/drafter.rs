@@ -8,15 +8,16 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-pub use super::ahead::Begun;
+use serde::{Deserialize, Serialize};
+
+pub use super::ahead::{Begun, Rest};
 use super::{Ahead, LocalCopy, Taken};
 use crate::checkpoint::Draft;
-use crate::state::LateDigest;
 
 const LOOK_EVERY: Duration = Duration::from_millis(1);
 
-/// A draft, its digest, and whether this node uploads it.
-type Job = (Begun, LateDigest, bool);
+/// A draft, and whether this node uploads it.
+type Job = (Begun, bool);
 
 /// For the main loop.
 pub enum News {
@@ -43,7 +44,7 @@ impl Progress {
 }
 
 /// How long [`Drafter::collect`] waits.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Wait {
     /// It does not.
     Never,
@@ -70,18 +71,13 @@ impl Drafter {
         let shared = Arc::clone(&progress);
         let work = move || {
             let mut ahead = Ahead::default();
-            for (begun, digest, uploads) in queue {
+            for (begun, uploads) in queue {
                 let goes_on = || {
                     shared.is_long.store(true, Ordering::Relaxed);
                     *shared.news() = uploads.then_some(News::More);
                     !shared.ends.load(Ordering::Relaxed)
                 };
-                let wait = || {
-                    while digest.get().is_none() && goes_on() {
-                        std::thread::sleep(LOOK_EVERY);
-                    }
-                    digest.get()
-                };
+                let wait = || goes_on().then(|| std::thread::sleep(LOOK_EVERY)).is_some();
                 let write_back = || goes_on().then(|| copy.file.write_back()).is_some();
                 let Some(taken) = ahead.finish(&copy, begun, write_back, wait) else {
                     return;
@@ -112,11 +108,11 @@ impl Drafter {
     }
 
     /// Hands over a draft, which this node perhaps `uploads`.
-    pub fn finish(&mut self, begun: Begun, digest: LateDigest, uploads: bool) {
+    pub fn finish(&mut self, begun: Begun, uploads: bool) {
         self.progress.is_long.store(false, Ordering::Relaxed);
         self.is_busy = true;
         if let Some((jobs, _)) = &self.thread {
-            let _ = jobs.send((begun, digest, uploads)); // `collect` finds that the thread is gone
+            let _ = jobs.send((begun, uploads)); // `collect` finds that the thread is gone
         }
     }
 

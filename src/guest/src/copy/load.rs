@@ -19,14 +19,15 @@ use quorate_store::transfer::{At, Picked, Whole};
 use quorate_store::{Changes, Place, space_of};
 use tracing::{info, warn};
 
+use super::builder::{Assembling, Builder, Plan};
 use super::directory::{Head, Partial};
 use super::fetching::{Fetched, Fetching, Wanted};
 use super::history::History;
 use super::index::Runs;
 use super::{Directory, LocalCopy};
 use crate::checkpoint::load::{described, in_log, newest_by, newest_vouched};
-use crate::checkpoint::{LoadError, Loaded, Trust};
-use crate::state::{Guest, GuestAssembly, GuestError, NetworkConfig};
+use crate::checkpoint::{Built, LoadError, Loaded, Trust};
+use crate::state::{Guest, GuestError, NetworkConfig};
 
 pub use crate::compat::Loader;
 
@@ -36,7 +37,9 @@ const UNSENT_MAX: usize = 4;
 
 /// Where a guest comes from.
 #[doc(hidden)]
-pub struct WholeLoader<'a, S> {
+pub struct WholeLoader<'a, S, B> {
+    /// Where it is put together.
+    pub builder: B,
     /// The node's.
     pub directory: &'a Directory,
     /// The machine's.
@@ -50,20 +53,17 @@ pub struct WholeLoader<'a, S> {
 }
 
 /// A guest, and the copy that its disks are in.
-pub type WithCopy = (Loaded, Arc<LocalCopy>);
+pub type WithCopy<G = Guest> = (Loaded<G>, Arc<LocalCopy>);
 
 /// What was fetched of a checkpoint that the store has removed meanwhile. The next one has most of it, so a slow host still catches up.
 type Begun = Option<Fetched>;
 
-/// How the guest is begun.
-type Begin = fn(&Definition, &[NetworkConfig], &[u8]) -> Result<GuestAssembly, GuestError>;
-
-impl<S: Changes + Log> WholeLoader<'_, S> {
+impl<S: Changes + Log, G: Built, B: Builder<Guest = G>> WholeLoader<'_, S, B> {
     /// The guest at the newest checkpoint, be it the copy's or the database's; see [`load::newest`](crate::checkpoint::load::newest).
     ///
     /// # Errors
     /// See [`LoadError`].
-    pub async fn newest(&self) -> Result<Option<WithCopy>, LoadError> {
+    pub async fn newest(&self) -> Result<Option<WithCopy<G>>, LoadError> {
         let (head, mut begun) = (self.directory.head(), None);
         if let Some(head) = &head
             && is_newest(self.store, self.trust, head).await?
@@ -94,13 +94,13 @@ impl<S: Changes + Log> WholeLoader<'_, S> {
         })
     }
 
-    async fn own(&self, head: &Head) -> Result<Option<WithCopy>, LoadError> {
+    async fn own(&self, head: &Head) -> Result<Option<WithCopy<G>>, LoadError> {
         let (index, digest, packed) = (head.index(), head.digest, head.description.clone());
         self.by_copy(head, &Wanted { index, digest, packed }, &mut None).await
     }
 
     /// The store's checkpoint at `index`.
-    async fn listed(&self, head: Option<&Head>, index: Index, begun: &mut Begun) -> Result<WithCopy, LoadError> {
+    async fn listed(&self, head: Option<&Head>, index: Index, begun: &mut Begun) -> Result<WithCopy<G>, LoadError> {
         let wanted = self.wanted(index).await?;
         if let Some(head) = head.filter(|head| head.index() < index)
             && let Some(loaded) = self.by_copy(head, &wanted, begun).await?
@@ -118,7 +118,7 @@ impl<S: Changes + Log> WholeLoader<'_, S> {
     ///
     /// # Errors
     /// See [`LoadError`].
-    pub async fn of_any_version(&self) -> Result<Option<(WithCopy, bool)>, LoadError> {
+    pub async fn of_any_version(&self) -> Result<Option<(WithCopy<G>, bool)>, LoadError> {
         let Some(index) = newest_vouched(self.store, self.trust).await? else {
             return Ok(None);
         };
@@ -127,7 +127,7 @@ impl<S: Changes + Log> WholeLoader<'_, S> {
         if self.store.header(index).await?.is_none() {
             return Err(wanted.damaged("it was removed while it was being loaded"));
         }
-        let mut guest = self.assemble(&fetched, &wanted, GuestAssembly::of_any_version)?;
+        let mut guest = self.assemble(&fetched, &wanted, true)?;
         let is_same = guest.current_digest().digest == wanted.digest;
         Ok(Some(((in_log(self.store, guest, index).await?, fetched.copy), is_same)))
     }
@@ -144,7 +144,7 @@ impl<S: Changes + Log> WholeLoader<'_, S> {
         head: &Head,
         wanted: &Wanted,
         begun: &mut Begun,
-    ) -> Result<Option<WithCopy>, LoadError> {
+    ) -> Result<Option<WithCopy<G>>, LoadError> {
         for reads_all in [false, true] {
             let loaded = async {
                 let to = self
@@ -175,7 +175,7 @@ impl<S: Changes + Log> WholeLoader<'_, S> {
     }
 
     /// Goes on where an earlier fetch has stopped. `None`: there is none, or it is of no use.
-    async fn by_partial(&self, wanted: &Wanted, begun: &mut Begun) -> Result<Option<WithCopy>, LoadError> {
+    async fn by_partial(&self, wanted: &Wanted, begun: &mut Begun) -> Result<Option<WithCopy<G>>, LoadError> {
         let Some(Partial { listing, index, last }) = self.directory.partial().filter(|it| it.index <= wanted.index)
         else {
             return Ok(None);
@@ -203,9 +203,9 @@ impl<S: Changes + Log> WholeLoader<'_, S> {
     }
 
     /// The guest, if it has the digest that the nodes voted for.
-    async fn checked(&self, fetched: Fetched, wanted: &Wanted) -> Result<WithCopy, LoadError> {
+    async fn checked(&self, fetched: Fetched, wanted: &Wanted) -> Result<WithCopy<G>, LoadError> {
         let begun = Instant::now();
-        let mut guest = self.assemble(&fetched, wanted, GuestAssembly::new)?;
+        let mut guest = self.assemble(&fetched, wanted, false)?;
         let found = guest.current_digest();
         if (found.index, found.digest) != (wanted.index, wanted.digest) {
             let (found, expected) = (hex::encode(found.digest), hex::encode(wanted.digest));
@@ -324,13 +324,18 @@ impl<S: Changes + Log> WholeLoader<'_, S> {
         Ok(changes)
     }
 
-    fn assemble(&self, fetched: &Fetched, wanted: &Wanted, begin: Begin) -> Result<Guest, LoadError> {
+    fn assemble(&self, fetched: &Fetched, wanted: &Wanted, is_of_any_version: bool) -> Result<G, LoadError> {
         let (index, copy) = (wanted.index, &fetched.copy);
         let of_guest = |error: GuestError| LoadError::Guest { index, error };
         let unreadable = |error: io::Error| wanted.damaged(format!("the node's copy: {error}"));
         let description = unpack(&wanted.packed).map_err(|what| wanted.damaged(what))?;
-        let mut assembly = begin(&copy.fitted(self.definition), self.networks, &description).map_err(of_guest)?;
-        let (in_file, mut own) = (assembly.machine().disks_in(&copy.slots), Vec::new());
+        let plan = Plan {
+            definition: self.definition,
+            networks: self.networks,
+            description: &description,
+            is_of_any_version,
+        };
+        let (mut assembly, mut own) = (self.builder.begin(copy, plan).map_err(of_guest)?, Vec::new());
         // Pages of memory come first. Each may share its slot with other pages, and with one block of a disk.
         let (mut contents, mut pages) = ([0; BLOCK_BYTES], BTreeMap::<u32, Arc<Slot>>::new());
         let mut replaced = fetched.replaced.clone();
@@ -346,10 +351,7 @@ impl<S: Changes + Log> WholeLoader<'_, S> {
                 None => return Err(wanted.damaged("a block in the node's copy names an unknown memory or disk")),
                 Some(space) if hash == REMOVED_BLOCK => assembly.put(space, number, Some(&REMOVED_CONTENTS)),
                 Some(space) if !record.is_filled() => assembly.put(space, number, None),
-                Some(Space::Disk(disk)) if in_file.contains(&disk) => {
-                    let adopted = assembly.machine().adopt(disk, number, hash, owner());
-                    adopted.map_err(GuestError::from)
-                }
+                Some(Space::Disk(disk)) if assembly.adopts(disk) => assembly.adopt(disk, number, hash, owner()),
                 Some(space) => {
                     copy.file.load(record.slot, &mut contents).map_err(unreadable)?;
                     let owner = Arc::new(owner());

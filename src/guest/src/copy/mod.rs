@@ -21,6 +21,8 @@
 //! 5. Only who has the directory locked opens a file of blocks, replaces `checkpoint`, or removes unused files.
 
 mod ahead;
+#[doc(hidden)]
+pub mod builder;
 mod copier;
 mod directory;
 #[doc(hidden)]
@@ -29,6 +31,8 @@ mod fetching;
 mod history;
 mod holders;
 pub mod journal;
+#[doc(hidden)]
+pub mod lending;
 pub mod load;
 mod reached;
 mod room;

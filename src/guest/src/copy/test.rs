@@ -15,6 +15,7 @@ use quorate_protocol::log::signing::{NodeKey, PublicKeys};
 use quorate_protocol::log::{Entry, Keys, Log, LogError, NodeId, Payload, StateDigest};
 use quorate_store::{AGREED, Memory, Store};
 
+use super::builder::Here;
 use super::journal::{self, Journal};
 use super::load::WholeLoader;
 use super::*;
@@ -147,8 +148,9 @@ impl Site {
         state
     }
 
-    fn loader<'a>(&'a self, store: &'a Memory, definition: &'a Definition) -> WholeLoader<'a, Memory> {
+    fn loader<'a>(&'a self, store: &'a Memory, definition: &'a Definition) -> WholeLoader<'a, Memory, Here> {
         WholeLoader {
+            builder: Here,
             directory: &self.directory,
             store,
             definition,
@@ -366,9 +368,15 @@ async fn a_draft_keeps_its_moment_while_the_guest_overwrites_its_memory() {
     assert_ne!(state, node.guest.digest());
     let expected = Draft::take(&twin.1.guest, node.guest.digest(), None, &mut Record::default());
     let digest = node.guest.begin_digest(machine::state::Part::ALL);
-    let begun = drafter::Begun::new(&node.copy, (&mut node.guest, &entry), None, &mut Record::default());
+    let begun = drafter::Begun::new(
+        &node.copy,
+        (&mut node.guest, &entry),
+        move || digest.get(),
+        None,
+        &mut Record::default(),
+    );
     (0..3 * entry.index.0).for_each(|_| drop(site.run(&mut node, vec![])));
-    drafter.finish(begun, digest, true);
+    drafter.finish(begun, true);
     let taken = loop {
         site.run(&mut node, vec![]);
         node.guest.machine_mut().hash_some(300);

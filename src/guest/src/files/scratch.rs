@@ -4,6 +4,7 @@
 
 use std::fs::File;
 use std::io;
+use std::os::fd::AsRawFd;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
@@ -54,6 +55,11 @@ impl ScratchFile {
             failure: Mutex::default(),
             unsynced_bytes: AtomicU64::new(0),
         }
+    }
+
+    /// The same file, opened for reading and without its lock.
+    pub(crate) fn reader(&self) -> io::Result<File> {
+        File::open(format!("/proc/self/fd/{}", self.file.as_raw_fd()))
     }
 
     /// From now on `mend` gets a chance before a read fails.

@@ -252,7 +252,7 @@ impl Guest {
         *supply = fitted.changes.expect("it was given a device configuration").supply;
         if device_configs.is_rebuild(wanted) {
             Networks::new(&fitted.networks)?;
-            // The first digest asks the kernel for more than a confined thread may.
+            // The first digest reads all memory: now, not while a client waits.
             supply
                 .next
                 .insert(Box::new(Machine::new(&fitted.definition)?))

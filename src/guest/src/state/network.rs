@@ -26,7 +26,7 @@ const PORT_MAGIC: [u8; 4] = *b"QPRT";
 pub type Translation<'a> = (u8, &'a Nat);
 
 /// A packet that the translation has dropped.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Dropped {
     /// At which NIC.
     pub nic: u8,

@@ -18,7 +18,7 @@ use machine::state::parts::{Assembly, Hashed, Space};
 use machine::strict::Hal;
 use machine::whole::{AsWhole, Definition};
 use machine::{Machine, State, StateError};
-use quorate_protocol::log::{Index, StateDigest, Version};
+use quorate_protocol::log::{Entry, Index, StateDigest, Version};
 use quorate_protocol::replica::cluster_state::ClusterState;
 use serde::{Deserialize, Serialize};
 
@@ -193,6 +193,45 @@ impl Guest {
     /// `description` is malformed.
     pub fn cluster_state_in(description: &[u8]) -> Result<ClusterState, GuestError> {
         Ok(read(description)?.description.rest.cluster_state)
+    }
+
+    /// Reads the last entry's index and chain hash, and the cluster's state, from such a description.
+    ///
+    /// # Errors
+    /// `description` is malformed.
+    #[doc(hidden)]
+    pub fn position_in(description: &[u8]) -> Result<(Index, [u8; 32], ClusterState), GuestError> {
+        let Description {
+            applied, chain, rest, ..
+        } = read(description)?.description;
+        Ok((applied, chain, rest.cluster_state))
+    }
+
+    /// Checks that `definition` and `networks` have the disks and NICs of the guest after `genesis`.
+    ///
+    /// # Errors
+    /// Those of [`Guest::new`] that need no machine.
+    #[doc(hidden)]
+    pub fn check_first(definition: &Definition, networks: &[NetworkConfig], genesis: &Entry) -> Result<(), GuestError> {
+        let fitted = Fitted::new(
+            definition,
+            networks,
+            DeviceConfig::first(genesis)?.map(DeviceConfigs::first),
+        )?;
+        Guest::check(&fitted.definition, &fitted.networks, None)
+    }
+
+    /// The same for the guest of a `description`.
+    ///
+    /// # Errors
+    /// Those of [`GuestAssembly::new`] that need no machine.
+    #[doc(hidden)]
+    pub fn check_described(
+        definition: &Definition,
+        networks: &[NetworkConfig],
+        description: &[u8],
+    ) -> Result<(), GuestError> {
+        Fitted::new(definition, networks, read(description)?.device_configs).map(drop)
     }
 
     /// Reads the disks and cards of its machine from such a description.
@@ -398,7 +437,8 @@ impl GuestAssembly {
     }
 
     /// The machine's part, to give it blocks that are in a file already.
-    pub(crate) fn machine(&mut self) -> &mut Assembly {
+    #[doc(hidden)]
+    pub fn machine(&mut self) -> &mut Assembly {
         &mut self.machine
     }
 

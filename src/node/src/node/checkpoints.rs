@@ -14,7 +14,7 @@ use quorate_store::{AGREED, Store};
 use tokio::sync::mpsc;
 use tracing::{error, info, warn};
 
-use super::executor::{Command, Notice, Report, RunningGuest};
+use super::executor::{Command, GuestProcess, Notice, Report};
 use super::uploader::Uploaded;
 use super::wishes::Wishes;
 use super::{Node, Stop, watched};
@@ -42,7 +42,7 @@ pub(super) struct Checkpoints {
 
 impl Checkpoints {
     /// Of a node that starts with `warm`.
-    pub(super) fn new(warm: &mut RunningGuest) -> Checkpoints {
+    pub(super) fn new(warm: &mut GuestProcess) -> Checkpoints {
         let (to, notices) = mpsc::unbounded_channel(); // two for each entry at most, and the replica bounds those
         warm.notices = Some(to);
         Checkpoints {

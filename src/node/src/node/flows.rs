@@ -8,12 +8,14 @@ use quorate_guest::state::Guest;
 use quorate_protocol::log::{AgreedTime, Log, NodeId};
 use tokio::sync::oneshot;
 
+use serde::{Deserialize, Serialize};
+
 use super::Node;
 use super::executor::{Command, ExecutorGone};
 use crate::admin::{Direction, FLOWS_PAGE, FlowStatus};
 
 /// Some flows of each NIC, at one moment.
-#[derive(Debug)]
+#[derive(Debug, Serialize, Deserialize)]
 pub struct Listed {
     /// The guest's time then.
     pub now: AgreedTime,

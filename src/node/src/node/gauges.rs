@@ -121,7 +121,11 @@ impl Threads {
             let mut numbers = text.split(' ').map_while(|number| number.parse().ok());
             Some((task.file_name(), [numbers.next()?, numbers.next()?]))
         };
-        let tasks = fs::read_dir("/proc/self/task").into_iter().flatten().flatten();
+        let processes = super::executor::processes().into_iter();
+        let tasks = processes
+            .flat_map(|it| fs::read_dir(it.join("task")))
+            .flatten()
+            .flatten();
         Threads {
             at: Instant::now(),
             times: tasks.filter_map(times).collect(),

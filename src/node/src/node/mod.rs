@@ -2,7 +2,7 @@
 //!
 //! Everything here runs on one thread (a tokio current-thread runtime). Each event becomes a
 //! [`replica::Event`](quorate_protocol::replica::Event), the replica returns actions, and the main loop carries them out in order. The
-//! executor has its own thread; ARCHITECTURE.md lists what the two threads share.
+//! executor has its own process; ARCHITECTURE.md lists what the main loop shares with the relay.
 //!
 //! ```text
 //!   TAPs ---> Edges -Local--> +---------+ --Log-----> store
@@ -19,6 +19,7 @@ pub mod capture;
 mod checkpoints;
 mod commit_notices;
 mod crash;
+mod descriptors;
 mod drain;
 mod drill;
 pub mod edge;

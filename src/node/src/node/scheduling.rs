@@ -15,11 +15,12 @@ use std::os::unix::thread::JoinHandleExt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
+use std::{fs, io};
 
 use rustix::process::{getpriority_process, nice, setpriority_process};
 use thread_priority::{
     NormalThreadSchedulePolicy as Policy, ThreadPriority, ThreadSchedulePolicy, set_thread_priority_and_policy,
-    thread_schedule_policy_param,
+    thread_native_id, thread_schedule_policy_param,
 };
 
 // Names of release 0.1.0.
@@ -43,6 +44,20 @@ pub fn yield_to_others() {
         tracing::debug!(%error, "cannot change this thread's priority");
     }
 }
+
+/// Does long `work` on a thread that lets a running node go first, and waits for it.
+pub(super) fn politely<T: Send>(work: impl FnOnce() -> T + Send) -> io::Result<T> {
+    std::thread::scope(|scope| {
+        let thread = std::thread::Builder::new().spawn_scoped(scope, || {
+            yield_to_others();
+            work()
+        });
+        thread?.join().map_err(|_| io::Error::other("a thread has panicked"))
+    })
+}
+
+/// The first three fields of an [`ExecutorPriority`].
+type Threads = (Option<JoinHandle<()>>, Vec<JoinHandle<()>>, Option<u32>);
 
 /// Whether a thread lets others go first, for the thread itself to see.
 #[derive(Debug, Clone, Default)]
@@ -72,9 +87,13 @@ pub struct Duty {
 #[derive(Debug)]
 pub struct ExecutorPriority {
     /// The handle is kept as long as its number is used: until then the number names no other thread.
-    thread: JoinHandle<()>,
+    thread: Option<JoinHandle<()>>,
     /// Threads that do parts of its work. They and it wait for each other, so all are scheduled alike.
     helpers: Vec<JoinHandle<()>>,
+    /// Instead of those, the threads that run a guest in this child.
+    process: Option<u32>,
+    /// The node has sent nothing lately, and is not the sequencer.
+    is_silent: bool,
     /// How it is scheduled when it does not yield; `None`: it has to stay as it is.
     usual: Option<Policy>,
     yields: Yields,
@@ -92,18 +111,33 @@ impl ExecutorPriority {
     /// shows the current state.
     #[must_use]
     pub fn new(thread: JoinHandle<()>, helpers: Vec<JoinHandle<()>>, yields: Yields, now: u64) -> ExecutorPriority {
+        ExecutorPriority::of((Some(thread), helpers, None), yields, now)
+    }
+
+    /// The same for the executor in this `process`, if it has one of its own.
+    pub(super) fn of_process(process: Option<u32>, yields: Yields, now: u64) -> ExecutorPriority {
+        ExecutorPriority::of((None, Vec::new(), process), yields, now)
+    }
+
+    fn of((thread, helpers, process): Threads, yields: Yields, now: u64) -> ExecutorPriority {
         // Tried, not asked for: in a container the capability may be there and mean nothing, and a thread that cannot be
         // stopped from yielding starves.
         let may = getpriority_process(None)
             .and_then(|own| setpriority_process(None, LEAST_NICE).and_then(|()| setpriority_process(None, own)));
-        let policy = thread_schedule_policy_param(thread.as_pthread_t()).map(|(policy, _)| policy);
+        let may = may.ok().filter(|()| thread.is_some() || process.is_some());
+        let scheduled = thread
+            .as_ref()
+            .map_or_else(thread_native_id, JoinHandleExt::as_pthread_t);
+        let policy = thread_schedule_policy_param(scheduled).map(|(policy, _)| policy);
         let usual = match policy {
-            Ok(ThreadSchedulePolicy::Normal(policy)) if may.is_ok() && policy != Policy::Idle => Some(policy),
+            Ok(ThreadSchedulePolicy::Normal(policy)) if may.is_some() && policy != Policy::Idle => Some(policy),
             _ => None, // it may not, or whoever started the node chose another scheduler for it
         };
         let mut priority = ExecutorPriority {
             thread,
             helpers,
+            process,
+            is_silent: false,
             usual,
             yields,
             sent: 0,
@@ -123,9 +157,14 @@ impl ExecutorPriority {
         }
         let waited = duty.oldest.map(since);
         self.late = waited.is_some_and(|waited| self.late || waited >= LATE_AFTER);
-        let silent = duty.sent == 0 || since(self.sent_at) >= SILENT_AFTER;
+        self.is_silent = (duty.sent == 0 || since(self.sent_at) >= SILENT_AFTER) && !duty.leads;
         let hurries = self.hurried_at.is_some_and(|at| since(at) < HURRIES_FOR);
-        self.set(silent && !duty.leads && !hurries && !self.late);
+        self.set(self.is_silent && !hurries && !self.late);
+    }
+
+    /// As of the last look.
+    pub(super) fn is_silent(&self) -> bool {
+        self.is_silent
     }
 
     /// Somebody may wait for it: it does not yield for a while.
@@ -136,9 +175,15 @@ impl ExecutorPriority {
 
     /// Wait until the thread has ended, and return its helpers. A panic in it was reported by the panic hook already.
     pub fn join(mut self) -> Vec<JoinHandle<()>> {
-        self.set(false);
-        let _ = self.thread.join();
+        self.end();
+        let _ = self.thread.map(JoinHandle::join);
         self.helpers
+    }
+
+    /// It never yields again.
+    pub(super) fn end(&mut self) {
+        self.set(false);
+        self.usual = None;
     }
 
     fn set(&mut self, yields: bool) {
@@ -149,15 +194,28 @@ impl ExecutorPriority {
         let policy = ThreadSchedulePolicy::Normal(if yields { Policy::Idle } else { usual });
         // The library sets the policy of the thread it is told, but the niceness of the thread that calls it.
         let own = getpriority_process(None);
-        let mut threads = std::iter::once(&self.thread).chain(&self.helpers);
-        match threads
-            .try_for_each(|thread| set_thread_priority_and_policy(thread.as_pthread_t(), ThreadPriority::Max, policy))
-        {
+        let set = |thread: &JoinHandle<()>| {
+            set_thread_priority_and_policy(thread.as_pthread_t(), ThreadPriority::Max, policy)
+        };
+        let of_threads = self.thread.iter().chain(&self.helpers).try_for_each(set);
+        let of_process = self.process.map_or(Ok(()), |process| set_process(process, yields));
+        match of_threads.map_err(io::Error::other).and(of_process) {
             Ok(()) => self.yields.0.store(yields, Ordering::Relaxed),
             Err(error) => tracing::debug!(%error, yields, "cannot change the executor's scheduling"),
         }
         let _ = own.and_then(|own| setpriority_process(None, own)); // it was allowed to be so nice
     }
+}
+
+/// Its thread for drafts keeps its priority, because the node's disk waits for it.
+fn set_process(process: u32, is_idle: bool) -> io::Result<()> {
+    for task in fs::read_dir(format!("/proc/{process}/task"))?.flatten() {
+        let name = fs::read_to_string(task.path().join("comm")).unwrap_or_default();
+        if let (Some(Ok(thread)), false) = (task.file_name().to_str().map(str::parse), name.trim() == "draft") {
+            quorate_host::child::set_idle(thread, is_idle)?;
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -175,7 +233,7 @@ mod tests {
     }
 
     fn is_idle(priority: &ExecutorPriority) -> bool {
-        let (policy, _) = thread_schedule_policy_param(priority.thread.as_pthread_t()).unwrap();
+        let (policy, _) = thread_schedule_policy_param(priority.thread.as_ref().unwrap().as_pthread_t()).unwrap();
         let (of_helper, _) = thread_schedule_policy_param(priority.helpers[0].as_pthread_t()).unwrap();
         assert_eq!(of_helper, policy);
         policy == ThreadSchedulePolicy::Normal(Policy::Idle)
@@ -230,7 +288,7 @@ mod tests {
     fn an_ended_thread_is_harmless() {
         let (mut priority, end) = priority(0);
         drop(end);
-        while !priority.thread.is_finished() {
+        while !priority.thread.as_ref().unwrap().is_finished() {
             std::thread::yield_now();
         }
         priority.hurry(1);

@@ -9,13 +9,14 @@ use std::time::{Duration, Instant};
 use quorate_guest::files::fetched;
 use quorate_guest::files::stored::GuestFile;
 use quorate_guest::settings::{Cluster, ClusterNode, Config, ConfigError, Files, SharedSettings, Tap};
-use quorate_guest::state::{DeviceConfig, Guest, GuestError};
+use quorate_guest::state::{DeviceConfig, GuestError};
 use quorate_protocol::log::{Entry, Finding, Index, Log, Payload, Proposal, Step};
 use quorate_protocol::replica::Activity;
 use quorate_store::Store;
 use quorate_store::heartbeats::Heartbeats;
 use tracing::{info, warn};
 
+use super::executor::GuestProcess;
 use super::scheduling::yield_to_others;
 use super::setup::NodeSetup;
 use super::{Node, NodeError, Stop, check_hooks};
@@ -54,7 +55,7 @@ pub(super) struct SettingsChange {
 }
 
 impl SettingsChange {
-    pub(super) fn new(setup: &NodeSetup, file: &Path, genesis: &Entry, guest: &Guest) -> SettingsChange {
+    pub(super) fn new(setup: &NodeSetup, file: &Path, genesis: &Entry, guest: &GuestProcess) -> SettingsChange {
         let present = Present {
             setup: setup.clone(),
             file: file.to_owned(),

@@ -17,11 +17,11 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_guest::checkpoint::LoadError;
 use quorate_guest::checkpoint::evidence::Locker;
+use quorate_guest::checkpoint::{Built, LoadError};
 use quorate_guest::copy::{Copier, Reached};
 use quorate_guest::settings::Config;
-use quorate_guest::state::{DeviceConfig, Guest, GuestError};
+use quorate_guest::state::{DeviceConfig, GuestError};
 use quorate_membership::report::Shortage;
 use quorate_protocol::log::{Entry, Keys, Log, LogError};
 use quorate_protocol::replica::{Readiness, ReloadCause, Replica, Start, Votes};
@@ -40,7 +40,7 @@ use super::watched::{self, Watched};
 use super::{Node, NodeError, Shutdown, Stop, backend, build as program, check_hooks, drain, health};
 use crate::lan::Beside;
 use crate::node::egress::Sent;
-use crate::node::executor::RunningGuest;
+use crate::node::executor::GuestProcess;
 use crate::node::refused;
 use behind::Waited;
 use hearsay::{Halt, asking};
@@ -180,7 +180,7 @@ async fn prepare(
         let open = taps.into_iter().flat_map(|taps| [Some(taps.guest), taps.announcing]);
         taps = succession::retake_taps(&setup.config, open.flatten().collect()).await?;
     }
-    patiently(async || setup.follow(&begun.log, &begun.genesis, &built.0.guest).await).await?;
+    patiently(async || setup.follow(&begun.log, &begun.genesis, &built.0).await).await?;
     super::waiting::for_addresses(&setup.config).await;
     let inherited = None;
     Ok(Some(Prepared {
@@ -196,7 +196,7 @@ async fn begin_with_guest(
     setup: &mut NodeSetup,
     line: &Line,
     left: &mut Option<Left>,
-) -> Result<(Begun, (RunningGuest, Start)), Halt> {
+) -> Result<(Begun, (GuestProcess, Start)), Halt> {
     let begun = asking(&setup.config, line, async || begin(setup).await).await?;
     let built = match loading::resume((&setup.config, left.take().map(|left| left.warm)), &begun, line).await? {
         Some(built) => built,
@@ -210,7 +210,7 @@ async fn begin_with_guest(
 
 /// The guest of a main loop that has ended because of the database.
 struct Left {
-    warm: RunningGuest,
+    warm: GuestProcess,
     /// See [`behind::until_whole`].
     may_mend: bool,
     /// If the database lacks nothing, this state may be what is wrong.
@@ -218,7 +218,7 @@ struct Left {
 }
 
 impl Left {
-    fn after(cause: &ReloadCause, warm: Option<Box<RunningGuest>>) -> Option<Left> {
+    fn after(cause: &ReloadCause, warm: Option<Box<GuestProcess>>) -> Option<Left> {
         let is_doubted = matches!(cause, ReloadCause::Split(_) | ReloadCause::Misfit { .. });
         match is_doubted {
             true => error!("loading the last agreed state again: {cause}"),
@@ -231,7 +231,7 @@ impl Left {
         })
     }
 
-    fn of_missing(warm: RunningGuest) -> Left {
+    fn of_missing(warm: GuestProcess) -> Left {
         Left {
             warm,
             may_mend: false,
@@ -245,9 +245,9 @@ enum Ended {
     /// It was told to stop.
     Told,
     /// To compare its state with the database, or compute it again.
-    Reload(ReloadCause, Option<Box<RunningGuest>>),
+    Reload(ReloadCause, Option<Box<GuestProcess>>),
     /// The database does not have the machine any more.
-    Missing(LogError, Option<Box<RunningGuest>>),
+    Missing(LogError, Option<Box<GuestProcess>>),
     /// Its host has run out of something, and the other nodes go on.
     Short(Shortage),
     /// Somebody removed its TAP.
@@ -263,7 +263,7 @@ enum Ended {
 /// What a node needs before it opens its sockets.
 struct Prepared {
     begun: Begun,
-    built: (RunningGuest, Start),
+    built: (GuestProcess, Start),
     taps: Vec<Taps>,
     /// From the process that was the node a moment ago.
     inherited: Option<Inherited>,
@@ -283,10 +283,8 @@ async fn run_once(
         taps,
         inherited,
     } = prepared;
-    let config = &agreed_settings(&setup.config, &built.0.guest)?;
-    setup
-        .files
-        .confirm(&setup.checks, config, built.0.guest.device_config());
+    let config = &agreed_settings(&setup.config, &built.0)?;
+    setup.files.confirm(&setup.checks, config, built.0.device_config());
     let (stop, stopped) = watch::channel(());
     let genesis = begun.genesis.clone();
     let mut node = open((config, setup), begun, built, taps, stopped, line).await?;
@@ -330,7 +328,7 @@ async fn run_once(
     }
     node.gate.set_ready(false);
     node.set_carrier(false);
-    let warm = node.executor.leave().map(Box::new);
+    let warm = node.executor.stop().map(Box::new);
     if let Err(Stop::CopyRemoved) = result {
         watched::busy_for(LOADING_MAX); // the copier may write all blocks again
     }
@@ -339,7 +337,7 @@ async fn run_once(
 }
 
 /// What follows from the `result` of a main loop, whose guest is `warm`.
-fn ended(result: Result<(), Stop>, warm: Option<Box<RunningGuest>>) -> Result<Ended, NodeError> {
+fn ended(result: Result<(), Stop>, warm: Option<Box<GuestProcess>>) -> Result<Ended, NodeError> {
     match result {
         Ok(()) | Err(Stop::Cutover) => Ok(Ended::Told),
         Err(Stop::Reload(cause)) => Ok(Ended::Reload(cause, warm)),
@@ -362,7 +360,7 @@ async fn cut_over(
     (leaving, genesis): (Leaving, &Entry),
     line: &mut Line,
 ) -> Result<Ended, NodeError> {
-    let logged = leaving.warm.guest.cluster_state().settings_entry();
+    let logged = leaving.warm.cluster_state().settings_entry();
     if logged.is_none_or(|logged| logged.entry != leaving.end.index) {
         return succession::hand_over(setup, node, leaving, line)
             .await
@@ -373,7 +371,7 @@ async fn cut_over(
 }
 
 /// `config` with the networks that the log names: what the operator has edited counts only after `quorate guest apply`.
-fn agreed_settings(config: &Config, guest: &Guest) -> Result<Config, GuestError> {
+fn agreed_settings(config: &Config, guest: &GuestProcess) -> Result<Config, GuestError> {
     guest.check_supply()?;
     let mut config = config.clone();
     if let (Some(device_config), Some(own)) = (guest.device_config(), guest.other_settings()) {
@@ -450,18 +448,18 @@ async fn begin(setup: &NodeSetup) -> Result<Begun, NodeError> {
 async fn open(
     (config, setup): (&Config, &NodeSetup),
     begun: Begun,
-    (mut warm, start): (RunningGuest, Start),
+    (mut warm, start): (GuestProcess, Start),
     taps: Vec<Taps>,
     stopped: watch::Receiver<()>,
     line: &Line,
 ) -> Result<Node<AnyLog>, NodeError> {
     let (genesis, incarnation, gate, sent) = (&begun.genesis, begun.incarnation, gate(config), Arc::<Sent>::default());
     let known = refused::watch(hosts(config)).map_err(io_error("start the thread that looks for addresses".into()))?;
-    let (capture, edges) = open_edges(config, taps, &known, &warm.guest)?;
-    let statistics = Statistics::after(&start.end, warm.guest.time());
-    let viewers = Viewers::start(config, warm.guest.cluster_state()).await?;
-    let device_config = warm.guest.device_config().map(DeviceConfig::encode);
-    let settings_change = SettingsChange::new(setup, line.settings_file(), genesis, &warm.guest);
+    let (capture, edges) = open_edges(config, taps, &known, &warm)?;
+    let statistics = Statistics::after(&start.end, warm.time());
+    let viewers = Viewers::start(config, warm.cluster_state()).await?;
+    let device_config = warm.device_config().map(DeviceConfig::encode);
+    let settings_change = SettingsChange::new(setup, line.settings_file(), genesis, &warm);
     let copier = Some(copier(config, &mut warm, &start.end, incarnation)?);
     let checkpoints = Checkpoints::new(&mut warm);
     let (uploader, uploads) = uploader(config, &warm)?;

@@ -8,7 +8,7 @@ use tokio::sync::mpsc;
 
 use super::NodeError;
 use super::executor::Executor;
-use crate::screen::{FrameCapture, Seats, Server, Tls};
+use crate::screen::{Seats, Server, Tls};
 
 /// Viewers wait while so many control inputs do. So they never take the room of votes, and none of their keys is refused.
 const PENDING_MAX: u64 = 64;
@@ -52,8 +52,9 @@ impl Viewers {
         self.server.as_ref().map(|_| self.seats.clone())
     }
 
-    pub(super) fn frame_capture(&self) -> FrameCapture {
-        FrameCapture::new(self.seats.clone())
+    /// Also if there are none.
+    pub(super) fn for_executor(&self) -> Seats {
+        self.seats.clone()
     }
 
     /// Whether the input of a person may join so many `pending` control inputs.

@@ -64,6 +64,18 @@ impl Seats {
         self.0.pictures.iter().any(|pictures| !pictures.is_closed())
     }
 
+    /// A bit for each seat that has a viewer.
+    pub(crate) fn watched(&self) -> u32 {
+        let bit = |(seat, pictures): (usize, &watch::Sender<Option<Picture>>)| u32::from(!pictures.is_closed()) << seat;
+        self.0
+            .pictures
+            .iter()
+            .enumerate()
+            .take(u32::BITS as usize)
+            .map(bit)
+            .sum()
+    }
+
     /// Waits for a new viewer, which needs a picture even if the log stands still. Cancel safe.
     pub async fn arrival(&self) {
         self.0.arrived.notified().await;
@@ -73,7 +85,7 @@ impl Seats {
         &self.0.machine
     }
 
-    pub(super) fn pictures(&self) -> &[watch::Sender<Option<Picture>>] {
+    pub(crate) fn pictures(&self) -> &[watch::Sender<Option<Picture>>] {
         &self.0.pictures
     }
 

@@ -178,7 +178,7 @@ impl Grant {
 }
 
 /// One position of the log, complete. Build with [`Entry::by`], which computes the chain hash.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
     /// Its position.
     pub index: Index,

@@ -82,7 +82,7 @@ impl Index {
 }
 
 /// The digest of everything replicated, at an index.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StateDigest {
     /// After this entry.
     pub index: Index,

@@ -190,7 +190,7 @@ pub enum Event {
 }
 
 /// What the guest has written to its disks. A block counts once between two snapshots.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Written {
     /// All that the disks hold beyond their images.
     pub held_bytes: u64,
@@ -220,7 +220,7 @@ pub struct Applied {
 }
 
 /// What the guest does at the end of an entry (see the machine crate's type of the same name).
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Activity {
     /// Executes instructions.
     Busy,

@@ -3,6 +3,8 @@
 //! The log makes the state durable, so a checkpoint only shortens a replay. Its **cost** is the memory that it writes again. Disks, and
 //! memory that the guest uses for the first time, have to be written once whenever it comes.
 
+use serde::{Deserialize, Serialize};
+
 use super::throttle::CHECKPOINT_BYTES;
 use crate::log::Index;
 
@@ -29,7 +31,7 @@ pub struct Budget {
 }
 
 /// What a node has yet to write.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unsaved {
     /// The entry after which it was measured.
     pub at: Index,

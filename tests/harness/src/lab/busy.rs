@@ -64,17 +64,7 @@ impl BusyGuest {
 
     /// Boots it there. Another `program` may be a release.
     pub fn start(&self, nodes: usize, program: Option<PathBuf>) -> Option<Lab> {
-        let usual = self.setup(nodes);
-        Lab::start(&Setup {
-            hardware: if program.is_some() {
-                crate::lab::HARDWARE_OF_0_3
-            } else {
-                usual.hardware
-            },
-            program,
-            ..usual
-        })
-        .inspect(Lab::install_loads)
+        Lab::start(&self.setup(nodes).with_release(program)).inspect(Lab::install_loads)
     }
 }
 

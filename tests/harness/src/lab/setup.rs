@@ -113,6 +113,16 @@ impl Setup {
         }
     }
 
+    /// The same with the `program` of release 0.3.0 or 0.4.0, and with their hardware. `None`: with this build.
+    pub fn with_release(self, program: Option<PathBuf>) -> Setup {
+        let hardware = program.as_ref().map_or(self.hardware, |_| super::HARDWARE_OF_0_3);
+        Setup {
+            hardware,
+            program,
+            ..self
+        }
+    }
+
     /// Three nodes on PostgreSQL, in cities that are so many milliseconds apart; a commit takes as long from each.
     pub fn apart(ms: u64) -> Setup {
         let between = Duration::from_millis(ms);

@@ -28,8 +28,13 @@ async fn a_draft_with_a_flipped_bit_is_left_out() {
         );
         node.guest.machine_mut().hash_some(usize::MAX);
         drafter.finish(
-            Begun::new(&node.copy, (&mut node.guest, &entry), None, &mut Record::default()),
-            digest,
+            Begun::new(
+                &node.copy,
+                (&mut node.guest, &entry),
+                move || digest.get(),
+                None,
+                &mut Record::default(),
+            ),
             true,
         );
         assert_eq!(

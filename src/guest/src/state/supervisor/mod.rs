@@ -56,7 +56,7 @@ pub(super) struct Moment {
 }
 
 /// Why the supervisor has reset the guest.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Restart {
     /// The guest had turned itself off, and the hosts have been down.
     AfterOutage,

@@ -1,7 +1,7 @@
-//! What the executor remembers, and what it does about a machine that fails.
+//! What the executor does about a machine that fails.
 
 #[path = "../../../../guest/src/state/test/story.rs"]
-mod story;
+pub(super) mod story;
 
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
@@ -12,29 +12,13 @@ use netbridge::{Mac, Tap};
 use nix::sched::{CloneFlags, unshare};
 use quorate_guest::state::Guest;
 use quorate_guest::state::NetworkConfig;
-use quorate_protocol::log::Button;
+use quorate_protocol::log::{Button, Payload};
 
-use super::held::OWN_MAX;
 use super::*;
 use crate::node::capture::Capture;
 use crate::node::edge::{Edge, Uplinks};
 use crate::node::egress::{Gate, Sent};
 use story::{Story, definition, make_fragile, typed};
-
-#[test]
-fn what_most_nodes_have_is_compared_with_the_own_state() {
-    let mut own = OwnDigests::default();
-    let state = |index, digest| StateDigest {
-        index: Index(index),
-        digest: [digest; 32],
-    };
-    own.note(state(5, 1));
-    assert_eq!(own.is(Index(5), [1; 32]), Some(true));
-    assert_eq!(own.is(Index(5), [2; 32]), Some(false));
-    assert_eq!(own.is(Index(6), [1; 32]), None);
-    (6..1000).for_each(|index| own.note(state(index, 1)));
-    assert_eq!((own.is(Index(5), [1; 32]), own.0.len()), (None, OWN_MAX));
-}
 
 /// An executor with a fragile guest, and a TAP in a network of its own; `None` where that may not be made, which is said.
 fn executor(genesis: &Entry) -> Option<(Executor, Receiver<Report>)> {

@@ -10,9 +10,16 @@ pub(super) fn of_this_process() -> Option<Room> {
     measure(Path::new("/"))
 }
 
-/// The memory of this process that is not backed by a file.
+/// The memory of this process and its executor that is not backed by a file.
 pub(super) fn resident_bytes() -> u64 {
-    let part = |name| number(Path::new("/proc/self/status"), name).unwrap_or(0) << 10;
+    let processes = crate::node::executor::processes();
+    let part = |name| {
+        processes
+            .iter()
+            .filter_map(|it| number(&it.join("status"), name))
+            .sum::<u64>()
+            << 10
+    };
     // The only shared memory is the engine's code, which is mapped twice.
     part("RssAnon:") + part("RssShmem:") / 2
 }

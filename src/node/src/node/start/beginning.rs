@@ -3,13 +3,14 @@
 use machine::StateError;
 use quorate_guest::copy::open_store;
 use quorate_guest::settings::ConfigError;
-use quorate_guest::state::{DeviceConfig, Guest, GuestError};
+use quorate_guest::state::{DeviceConfig, GuestError};
 use quorate_host::clock;
 use quorate_protocol::log::{AgreedTime, Entry, Index, Input, Keys, Log, LogError};
 use quorate_store::{AnyLog, Missing};
 use tracing::warn;
 
 use super::{TIMEOUT, io_error, random_id};
+use crate::node::executor::GuestProcess;
 use crate::node::setup::NodeSetup;
 use crate::node::{NodeError, build, log_id};
 
@@ -67,7 +68,7 @@ impl NodeSetup {
     /// # Errors
     /// It is the node's first start, and nobody has asked for the disks and networks of its settings. Otherwise whoever began the log
     /// would decide alone what the guest has.
-    pub(super) async fn follow(&self, log: &AnyLog, genesis: &Entry, guest: &Guest) -> Result<(), NodeError> {
+    pub(super) async fn follow(&self, log: &AnyLog, genesis: &Entry, guest: &GuestProcess) -> Result<(), NodeError> {
         let file = log_id::file(&self.config.state_dir, &self.config.cluster.machine);
         let known = log_id::read(&file).unwrap_or_default();
         if known == Some(genesis.chain.0) {

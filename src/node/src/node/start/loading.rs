@@ -1,36 +1,35 @@
 //! Gets the guest with which a node starts.
 
-use quorate_guest::checkpoint::{LoadError, Loaded, cannot_follow, load};
+use quorate_guest::checkpoint::{Built, LoadError, Loaded, cannot_follow, load};
 use quorate_guest::copy::LocalCopy;
 use quorate_guest::copy::load::WholeLoader;
 use quorate_guest::files::images::networks;
 use quorate_guest::settings::Config;
-use quorate_guest::state::Guest;
 use quorate_protocol::log::{Entry, Log, LogError};
 use quorate_protocol::replica::Start;
 
 use super::{Begun, patiently};
 use crate::node::NodeError;
 use crate::node::build::replace_former;
-use crate::node::executor::RunningGuest;
+use crate::node::executor::{GuestProcess, InExecutor};
 use crate::node::setup::NodeSetup;
 use crate::node::upgrade::Line;
 use crate::node::upgrade::former::{self, Runner, Verdict};
 
 /// The guest that this process had when its main loop ended, if the log has the entry that it ran last.
 pub(super) async fn resume(
-    (config, warm): (&Config, Option<RunningGuest>),
+    (config, warm): (&Config, Option<GuestProcess>),
     begun: &Begun,
     line: &Line,
-) -> Result<Option<(RunningGuest, Start)>, NodeError> {
+) -> Result<Option<(GuestProcess, Start)>, NodeError> {
     let Some(mut warm) = warm else { return Ok(None) };
-    let (applied, chain) = (warm.guest.applied(), warm.guest.chain());
+    let (applied, chain) = (warm.applied(), warm.chain());
     let rows = patiently(async || Ok(begun.log.tail(applied, 1).await?)).await?;
     let end = rows.first().and_then(|row| Entry::decode(row).ok());
     let Some(end) = end.filter(|end| end.chain.0 == chain) else {
         return Ok(None);
     };
-    let cluster_state = warm.guest.cluster_state().clone();
+    let cluster_state = warm.cluster_state().clone();
     line.run_as(cluster_state.version())?;
     let (stored, on_nodes) = (cluster_state.stored(), config.cluster.keeps_blocks_on_nodes());
     if patiently(async || Ok(cannot_follow(&begun.log, stored, on_nodes).await?)).await? {
@@ -47,7 +46,7 @@ pub(super) async fn resume(
 
 /// The guest as it is at the newest checkpoint, or after `genesis`. If the log names another version there, this process becomes that
 /// version's program instead.
-pub(super) async fn build(setup: &NodeSetup, begun: &Begun, line: &Line) -> Result<(RunningGuest, Start), NodeError> {
+pub(super) async fn build(setup: &NodeSetup, begun: &Begun, line: &Line) -> Result<(GuestProcess, Start), NodeError> {
     let Begun { log, keys, genesis, .. } = begun;
     let runner = former::runner(log, setup.trust(keys), genesis).await?;
     replace_former(!matches!(runner, Runner::Named));
@@ -62,7 +61,7 @@ pub(super) async fn build(setup: &NodeSetup, begun: &Begun, line: &Line) -> Resu
     newest(setup, begun, line).await
 }
 
-async fn newest(setup: &NodeSetup, begun: &Begun, line: &Line) -> Result<(RunningGuest, Start), NodeError> {
+async fn newest(setup: &NodeSetup, begun: &Begun, line: &Line) -> Result<(GuestProcess, Start), NodeError> {
     let (NodeSetup { files, directory, .. }, Begun { log, genesis, .. }) = (setup, begun);
     let (cluster, trust) = (&setup.config.cluster, setup.trust(&begun.keys));
     if line.chooses() {
@@ -70,16 +69,17 @@ async fn newest(setup: &NodeSetup, begun: &Begun, line: &Line) -> Result<(Runnin
     }
     files.check(cluster, genesis)?;
     let (definition, networks) = (&files.whole_definition(cluster, genesis), &networks(cluster));
+    let builder = InExecutor { is_polite: false };
     let loader = WholeLoader {
+        builder,
         directory,
         store: log,
         definition,
         networks,
         trust,
     };
-    if let Some((Loaded { guest, start }, copy)) = loader.newest().await? {
+    if let Some((Loaded { guest: mut warm, start }, _)) = loader.newest().await? {
         line.run_as(start.roll.version())?;
-        let mut warm = RunningGuest::with_copy(guest, copy);
         if cannot_follow(log, Some(start.end.index), setup.config.cluster.keeps_blocks_on_nodes()).await? {
             warm.lose_base();
         }
@@ -94,6 +94,8 @@ async fn newest(setup: &NodeSetup, begun: &Begun, line: &Line) -> Result<(Runnin
     line.run_as(start.roll.version())?;
     directory.forget_checkpoint().map_err(LoadError::Copy)?;
     let copy = LocalCopy::empty(directory).map_err(LoadError::Copy)?;
-    let guest = Guest::new(&copy.fitted(definition), networks, files.saved(), genesis)?;
-    Ok((RunningGuest::with_copy(guest, copy), start))
+    Ok((
+        builder.first(copy, (definition, networks), files.saved(), genesis)?,
+        start,
+    ))
 }

@@ -10,13 +10,13 @@ use netbridge::limits::{Limits, Rate, SourceRate};
 use netbridge::speaker::Segment;
 use netbridge::{Mac, tso};
 use quorate_guest::settings::{self, ClusterNode, Config, Mode, routed_prefix};
-use quorate_guest::state::Guest;
 use quorate_store as store;
 
 use super::{NodeError, Taps, io_error};
 use crate::node::capture::Capture;
 use crate::node::edge::{Edge, Uplinks};
 use crate::node::edges::Edges;
+use crate::node::executor::GuestProcess;
 use crate::node::refused::{Hosts, Known, Refused};
 
 /// Makes the secret behind SYN cookies from the cluster's key.
@@ -31,7 +31,7 @@ pub(super) fn open_edges(
     config: &Config,
     taps: Vec<Taps>,
     known: &Arc<Known>,
-    guest: &Guest,
+    guest: &GuestProcess,
 ) -> Result<(Capture, Edges), NodeError> {
     let names: Vec<&str> = config.taps.iter().map(|tap| tap.name.as_str()).collect();
     let captures = Capture::of(&names);
@@ -61,14 +61,14 @@ pub(super) fn open_edges(
     });
     let mut edges = Edges::new(edges.collect::<Result<_, _>>()?);
     // After a switch, frames wait at the TAP before the executor has reported anything.
-    for (nic, view) in guest.views_since(&Default::default()) {
-        edges.set_view(nic, view);
+    for (nic, view) in guest.views() {
+        edges.set_view(*nic, view.clone());
     }
     Ok((capture, edges))
 }
 
 /// Whether the guest may use further MAC addresses at this NIC. Without a port, the next speaker would not know them.
-fn has_any_mac(config: &Config, nic: usize, guest: &Guest) -> bool {
+fn has_any_mac(config: &Config, nic: usize, guest: &GuestProcess) -> bool {
     match (
         guest.device_config().filter(|it| it.has_ports()),
         config.cluster.networks[nic].port.mac_filter,

@@ -16,7 +16,7 @@ use super::nics::policy;
 use crate::metrics::Durations;
 use crate::node::edges::Edges;
 use crate::node::egress::{Egress, Gate, Sent};
-use crate::node::executor::{Crashes, Executor, Report, RunningGuest};
+use crate::node::executor::{Executor, GuestProcess, Report};
 use crate::node::scheduling::yield_to_others;
 use crate::node::statistics::Statistics;
 use crate::node::uploader::{Target, Uploaded, Uploader};
@@ -27,7 +27,7 @@ use crate::peers::{PeerEvent, Peers, PeersHandle};
 /// What stores this node's checkpoints, if the settings want any.
 pub(super) fn uploader(
     config: &Config,
-    warm: &RunningGuest,
+    warm: &GuestProcess,
 ) -> Result<(Option<Uploader>, mpsc::UnboundedReceiver<Uploaded>), NodeError> {
     let (to, uploads) = mpsc::unbounded_channel(); // one message a second
     let checkpoint = &config.cluster.checkpoint;
@@ -58,7 +58,7 @@ pub(super) fn uploader(
 /// What keeps this node's copy of the machine, which `warm` gets to know. The node starts after `start`, as this `incarnation`.
 pub(super) fn copier(
     config: &Config,
-    warm: &mut RunningGuest,
+    warm: &mut GuestProcess,
     start: &Entry,
     incarnation: u64,
 ) -> Result<Copier, NodeError> {
@@ -67,32 +67,32 @@ pub(super) fn copier(
         machine: config.cluster.machine.clone(),
         has_checkpoints: config.cluster.checkpoint.every().is_some(),
     };
-    let copy = warm.copy.clone().expect("a node's guest has one");
     let copier = Copier::start_as(
-        copy,
+        Arc::clone(warm.copy()),
         (start, incarnation),
         (source, holders(config), config.cluster.keeps_blocks_on_nodes()),
         yield_to_others,
     );
     let copier = copier.map_err(io_error(format!("write in {}", config.state_dir.display())))?;
-    warm.keeping = Some(copier.keeping());
-    warm.prepare();
+    warm.keep_by(copier.keeping())
+        .map_err(io_error("read the executor's drafts".into()))?;
     Ok(copier)
 }
 
 pub(super) fn executor(
     config: &Config,
-    mut warm: RunningGuest,
+    mut warm: GuestProcess,
     egress: Egress,
     viewers: &Viewers,
 ) -> Result<(Executor, mpsc::UnboundedReceiver<Report>), NodeError> {
     let crashes = config.state_dir.join(format!("{}.crashes", config.cluster.machine));
-    warm.crashes = Crashes::open(&crashes, warm.guest.applied());
-    warm.crashes.is_always_portable = !config.direct_blocks;
+    let crashed_in = warm.note_crashes_in(&crashes);
+    warm.is_always_portable = !config.direct_blocks;
     let (to, reports) = mpsc::unbounded_channel(); // bounded by the replica: at most 64 entries are handed out ahead
     let (release, report) = (config.cluster.release(), move |report| drop(to.send(report)));
-    let executor = Executor::start(config.me, warm, egress, release, viewers.frame_capture(), report);
-    let executor = executor.map_err(io_error("start the executor's thread".into()))?;
+    let executor = Executor::run((config.me, release), warm, egress, viewers.for_executor(), report);
+    let mut executor = executor.map_err(io_error("start the relay's thread".into()))?;
+    executor.crashed_in = crashed_in;
     Ok((executor, reports))
 }
 

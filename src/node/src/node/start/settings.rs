@@ -2,6 +2,7 @@
 
 use std::time::Instant;
 
+use quorate_guest::checkpoint::Built;
 use quorate_guest::copy::Copier;
 use quorate_guest::copy::load::newest_description;
 use quorate_guest::files::images::networks;
@@ -16,7 +17,7 @@ use tracing::{info, warn};
 use super::hearsay::{Halt, asking};
 use super::succession::{close, stand_in};
 use super::{Begun, Prepared, loading, patiently};
-use crate::node::executor::RunningGuest;
+use crate::node::executor::GuestProcess;
 use crate::node::setup::NodeSetup;
 use crate::node::upgrade::{Leaving, Line};
 use crate::node::{Node, NodeError, watched};
@@ -39,7 +40,7 @@ impl NodeSetup {
     }
 
     /// The guest of the newest checkpoint. A newer one with other hardware may be confirmed while it is loaded.
-    pub(super) async fn load(&mut self, begun: &Begun, line: &Line) -> Result<(RunningGuest, Start), Halt> {
+    pub(super) async fn load(&mut self, begun: &Begun, line: &Line) -> Result<(GuestProcess, Start), Halt> {
         self.fit_checkpoint(begun, line).await?;
         loop {
             let error = match asking(&self.config, line, async || loading::build(self, begun, line).await).await {
@@ -84,12 +85,12 @@ impl NodeSetup {
     /// changed.
     pub(super) async fn apply_settings(
         &mut self,
-        (warm, genesis): (&mut RunningGuest, &Entry),
+        (warm, genesis): (&mut GuestProcess, &Entry),
         line: &Line,
         tried: Option<&NodeSetup>,
     ) -> Result<bool, NodeError> {
         let (own, was_heard) = (self.own().clone(), self.heard.take().is_some());
-        let logged = warm.guest.cluster_state().settings_entry();
+        let logged = warm.cluster_state().settings_entry();
         let logged = logged.map(SharedSettings::in_force).transpose()?;
         let is_newer = logged.as_ref().is_some_and(|logged| is_newer(logged, &own));
         let shared = match logged {
@@ -97,7 +98,7 @@ impl NodeSetup {
             _ if was_heard && own.cluster.has_guest_of(&self.config.cluster) => own.shared.clone(),
             _ if was_heard => own.shared.clone().with_guest_of(&self.config.shared),
             None => return Ok(false),
-            Some(_) if self.supplies(warm.guest.device_config()) => own.shared.clone(),
+            Some(_) if self.supplies(warm.device_config()) => own.shared.clone(),
             Some(logged) => own.shared.clone().with_guest_of(&logged),
         };
         let is_changed = was_heard || shared != own.shared;
@@ -109,7 +110,7 @@ impl NodeSetup {
             *self = next;
         }
         let cluster = &self.config.cluster;
-        if let Some(device_config) = warm.guest.device_config() {
+        if let Some(device_config) = warm.device_config() {
             device_config
                 .check_supply(&self.files.device_config(cluster, Some(device_config)))
                 .map_err(GuestError::from)?;

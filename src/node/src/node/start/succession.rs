@@ -1,6 +1,7 @@
 //! The start of a node at a switch of versions: in the successor, or in the old process again if the successor fails.
 
 use netbridge::Tap;
+use quorate_guest::checkpoint::Built;
 use quorate_guest::copy::Copier;
 use quorate_guest::files::images::networks;
 use quorate_guest::settings::Config;
@@ -96,7 +97,7 @@ pub(super) async fn hand_over(
     mut leaving: Leaving,
     line: &mut Line,
 ) -> Result<Handed, NodeError> {
-    let version = leaving.warm.guest.cluster_state().version().cloned();
+    let version = leaving.warm.cluster_state().version().cloned();
     let version = version.expect("a cutover names a version");
     info!(%version, entry = leaving.end.index.0, "cutting over to another version");
     node.ring_last().await;
@@ -105,7 +106,7 @@ pub(super) async fn hand_over(
         Some(shadow) => Ok(shadow),
         None => Successor::start(&program, line, &setup.config, None),
     };
-    let digest = leaving.warm.guest.current_digest().digest;
+    let digest = leaving.warm.current_digest().digest;
     let successor = successor.and_then(|successor| successor.go(&leaving.end, digest).map(|()| successor));
     // These take long to end, and are in nobody's way.
     let slow = (
@@ -119,7 +120,7 @@ pub(super) async fn hand_over(
     match taken {
         Ok(process) => Ok(Handed::To(process)),
         Err(error) => {
-            if let Err(lack) = leaving.warm.guest.check_supply() {
+            if let Err(lack) = leaving.warm.check_supply() {
                 // Settings that were edited since this process started may have it.
                 return Err(match line.has_settings(&setup.config) {
                     true => GuestError::from(lack).into(),
@@ -171,7 +172,7 @@ pub(super) async fn stand_in(setup: &NodeSetup, mut leaving: Leaving) -> Result<
         taps: Vec::new(),
         predecessor: None,
     };
-    let (end, roll) = (leaving.end, leaving.warm.guest.cluster_state().clone());
+    let (end, roll) = (leaving.end, leaving.warm.cluster_state().clone());
     Ok(Prepared {
         begun,
         built: (leaving.warm, Start { end, roll }),

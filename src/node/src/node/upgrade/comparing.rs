@@ -1,74 +1,44 @@
 //! Executes the log beside the nodes that wrote it, and compares the digests with their votes.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use quorate_protocol::log::{Entry, Index, Input, Keys, LogError, Payload, Row};
+use quorate_guest::checkpoint::Built;
+use quorate_protocol::log::{Entry, Index, Keys, LogError, Row};
 use quorate_protocol::replica::cluster_state::{ClusterEvent, ClusterState};
 use tokio::sync::mpsc;
 use tracing::warn;
 
 use super::Origin;
-use crate::node::executor::{RunningGuest, confine_this_thread};
+use crate::node::executor::{Compared, GuestProcess};
 use crate::node::{NodeError, tail};
 
 /// Rows in one read.
 pub(super) const PAGE: u32 = 64;
-/// Own digests that wait for the nodes' votes.
-const OWN_MAX: usize = 64;
 /// At the switch, a shadow that needs longer for the rest takes its node's state instead.
 const CATCH_UP_MAX: Duration = Duration::from_secs(2);
 
-/// A guest on a confined thread, and how far it has been given the log.
+/// A guest, the thread that serves its executor, and how far it has been given the log.
 pub(super) struct Shadow {
     pages: mpsc::Sender<Vec<Entry>>,
     compared: mpsc::Receiver<Compared>,
-    thread: JoinHandle<RunningGuest>,
+    thread: JoinHandle<GuestProcess>,
     pub end: Entry,
     cluster_state: ClusterState,
     shadow_since: Index,
     pub is_at_cutover: bool,
 }
 
-/// How the shadow's digests compare with the votes.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Compared {
-    /// The newest entry after which they were equal.
-    pub after: Index,
-    /// How many were equal since the trial began.
-    pub equal: u32,
-    /// The first entry after which they differed.
-    pub differs_at: Option<Index>,
-    /// The newest entry on which the nodes have voted, and whether they were equal there.
-    pub newest: Option<(Index, bool)>,
-    /// The newest entry with a frame.
-    pub frame_at: Option<Index>,
-    /// The host's settings have what the guest needs, and say what the trial says.
-    pub agrees: bool,
-}
-
 impl Shadow {
-    pub fn start(mut warm: RunningGuest, end: Entry, shadow_since: Index) -> io::Result<Shadow> {
+    pub fn start(mut warm: GuestProcess, end: Entry, shadow_since: Index) -> io::Result<Shadow> {
         let ((pages, mut queue), (tell, compared)) = (mpsc::channel::<Vec<Entry>>(1), mpsc::channel(1));
-        let cluster_state = warm.guest.cluster_state().clone();
-        let mut state = Compared {
-            after: end.index,
-            equal: 0,
-            differs_at: None,
-            newest: None,
-            frame_at: None,
-            agrees: true,
-        };
+        let cluster_state = warm.cluster_state().clone();
         let thread = std::thread::Builder::new().name("shadow".into()).spawn(move || {
-            confine_this_thread();
-            let mut own = BTreeMap::new();
             while let Some(page) = queue.blocking_recv() {
-                page.iter()
-                    .for_each(|entry| state.apply(&mut warm, entry, &mut own, shadow_since));
-                let _ = tell.blocking_send(state); // nobody waits any more
+                let _ = tell.blocking_send(warm.try_entries(page, shadow_since)); // nobody waits any more
             }
+            warm.ask_for_facts();
             warm
         })?;
         Ok(Shadow {
@@ -112,7 +82,7 @@ impl Shadow {
     }
 
     /// The guest after the switch `end`, if it has this `digest` there.
-    pub async fn finish(mut self, origin: &Origin<'_>, end: &Entry, digest: [u8; 32]) -> Option<RunningGuest> {
+    pub async fn finish(mut self, origin: &Origin<'_>, end: &Entry, digest: [u8; 32]) -> Option<GuestProcess> {
         let catch_up = async {
             while !self.is_at_cutover {
                 let rows = tail(origin.log, self.end.index.next(), PAGE).await?;
@@ -126,64 +96,11 @@ impl Shadow {
         }
         drop(self.pages);
         let mut warm = self.thread.join().ok()?;
-        let own = warm.guest.current_digest();
+        let own = warm.current_digest();
         if (own.index, own.digest) != (end.index, digest) {
             warn!("the shadow process has a different state at the cutover");
             return None;
         }
         Some(warm)
-    }
-}
-
-impl Compared {
-    /// `own`: the shadow's digests on which the nodes have not agreed yet.
-    fn apply(
-        &mut self,
-        warm: &mut RunningGuest,
-        entry: &Entry,
-        own: &mut BTreeMap<Index, [u8; 32]>,
-        shadow_since: Index,
-    ) {
-        self.agrees &= warm.guest.check_supply().is_ok();
-        if !self.agrees {
-            return;
-        }
-        warm.look_ahead();
-        let outcome = warm.guest.apply(entry);
-        self.agrees = entry.index < shadow_since || warm.guest.agrees_to_proposal();
-        let is_frame = |input: &Input| matches!(input.payload, Payload::Frame { .. });
-        if entry.inputs.iter().any(is_frame) {
-            self.frame_at = Some(entry.index);
-        }
-        if warm.digests.part(&mut warm.guest, &outcome) == Some(machine::state::Part::ALL) {
-            own.insert(entry.index, warm.guest.current_digest().digest);
-        }
-        if own.len() > OWN_MAX {
-            own.pop_first();
-        }
-        for turn in &outcome.turns {
-            match *turn {
-                ClusterEvent::Snapshot(_) => warm.mark(),
-                ClusterEvent::Stored(index, _) => warm.forget_before(index),
-                ClusterEvent::Agreed(index, digest) | ClusterEvent::Unopposed(index, digest) => {
-                    if let Some(own) = own.remove(&index) {
-                        self.count(index, own == digest, shadow_since);
-                    }
-                }
-                _ => {}
-            }
-        }
-    }
-
-    fn count(&mut self, index: Index, is_equal: bool, shadow_since: Index) {
-        self.newest = self.newest.max(Some((index, is_equal)));
-        match self.differs_at {
-            Some(_) => {}
-            None if is_equal => {
-                self.after = self.after.max(index);
-                self.equal += u32::from(index >= shadow_since);
-            }
-            None => self.differs_at = Some(index),
-        }
     }
 }

@@ -20,8 +20,8 @@ use quorate_store::AnyLog;
 use quorate_store::heartbeats::{Heartbeats, Seen};
 use tracing::{info, warn};
 
-use super::comparing::{Compared, PAGE, Shadow};
-use crate::node::executor::RunningGuest;
+use super::comparing::{PAGE, Shadow};
+use crate::node::executor::{Compared, GuestProcess};
 use crate::node::{NodeError, build, tail};
 
 /// Nodes that run append more often than this.
@@ -112,7 +112,7 @@ pub(in crate::node) async fn runner(log: &AnyLog, trust: Trust<'_>, genesis: &En
 pub(in crate::node) async fn try_log(
     log: &AnyLog,
     keys: &Keys,
-    (warm, start): (RunningGuest, Start),
+    (warm, start): (GuestProcess, Start),
 ) -> Result<Verdict, NodeError> {
     let entry = start.end.index.0;
     info!(

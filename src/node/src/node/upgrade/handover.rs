@@ -9,19 +9,17 @@ use std::path::{Path, PathBuf};
 use std::process::Child;
 use std::time::{Duration, Instant};
 
-use machine::disk::Contents;
-use machine::state::parts::{BLOCK_BYTES, REMOVED_BLOCK, REMOVED_CONTENTS};
+use machine::state::parts::ZERO_BLOCK;
 use netbridge::Tap;
+use quorate_guest::checkpoint::Draft;
 use quorate_guest::settings::Config;
-use quorate_guest::state::Guest;
 use quorate_protocol::log::{Entry, Finding, Index, Payload};
-use quorate_store::space_number;
 use tracing::{info, warn};
 
 use super::link::{Duties, Link, Word, unexpected};
 use super::shadow::LATELY;
 use super::supervisor::Line;
-use crate::node::executor::RunningGuest;
+use crate::node::executor::GuestProcess;
 use crate::node::watched::{self, Watched};
 
 /// The main loop waits so long for the rest of a word that has begun.
@@ -30,8 +28,6 @@ const WORD_MAX: Duration = Duration::from_millis(50);
 const STEP_MAX: Duration = Duration::from_secs(10);
 /// A successor that was just started hashes the guest's disks first.
 const START_MAX: Duration = Duration::from_secs(600);
-/// Blocks are sent in frames of about this length.
-const BLOCKS_BYTES: usize = 256 << 10;
 
 /// A process of another version, beside this node. It is killed when this is dropped.
 #[derive(Debug)]
@@ -46,7 +42,7 @@ pub(in crate::node) struct Successor {
 /// What is left of a node that has executed a switch.
 pub(in crate::node) struct Leaving {
     /// The guest after the switch.
-    pub warm: RunningGuest,
+    pub warm: GuestProcess,
     /// The switch.
     pub end: Entry,
     /// Of each card the guest's TAP, and the announcing one if there is one.
@@ -154,7 +150,7 @@ impl Successor {
                 Word::Found(_) => tokio::task::yield_now().await,
                 Word::Wants => {
                     self.link.wait_at_most(START_MAX)?;
-                    send_state(&self.link, &leaving.warm.guest)?;
+                    send_state(&self.link, &mut leaving.warm)?;
                 }
                 Word::Has => break,
                 word => return Err(unexpected(&word)),
@@ -199,27 +195,25 @@ impl Leaving {
 }
 
 /// The description; then frames of blocks: space and number (8 bytes each), 1 and the contents or 0 for zeroes; then an empty frame.
-fn send_state(link: &Link, guest: &Guest) -> io::Result<()> {
-    link.send(&guest.describe())?;
-    let mut frame = Vec::with_capacity(BLOCKS_BYTES + 2 * BLOCK_BYTES);
-    for block in guest.changed_since(None) {
-        if frame.len() >= BLOCKS_BYTES {
-            link.send(&frame)?;
-            frame.clear();
-        }
-        frame.extend(space_number(block.space).to_le_bytes());
-        frame.extend(block.number.to_le_bytes());
-        let removed = (block.hash == REMOVED_BLOCK).then_some(Contents::Memory(&REMOVED_CONTENTS));
-        let contents = block.contents.or(removed);
+fn send_state(link: &Link, guest: &mut GuestProcess) -> io::Result<()> {
+    let mut sent = None;
+    guest.state(|part| match sent {
+        None => sent = Some(link.send(&part.description)),
+        Some(Ok(())) => sent = Some(send_blocks(link, part)),
+        Some(Err(_)) => {}
+    });
+    sent.unwrap_or(Ok(())).and_then(|()| link.send(&[]))
+}
+
+fn send_blocks(link: &Link, part: &Draft) -> io::Result<()> {
+    let zeroes = part.places.iter().filter(|place| place.hash == ZERO_BLOCK);
+    let filled = part.blocks().map(|(place, filled)| (place, Some(filled.bytes())));
+    let mut frame = Vec::new();
+    for (place, contents) in zeroes.map(|place| (place, None)).chain(filled) {
+        frame.extend(place.space.to_le_bytes());
+        frame.extend(place.number.to_le_bytes());
         frame.push(contents.is_some().into());
-        match contents {
-            Some(Contents::Memory(bytes)) => frame.extend_from_slice(bytes),
-            Some(Contents::Scratch(slot)) => frame.extend_from_slice(&slot.lend().read()),
-            None => {}
-        }
+        frame.extend_from_slice(&contents.unwrap_or_default());
     }
-    if !frame.is_empty() {
-        link.send(&frame)?;
-    }
-    link.send(&[])
+    link.send(&frame)
 }

@@ -14,19 +14,16 @@
 //! A frame is a length (4 bytes, little endian) and so many bytes. Words are JSON, because two versions talk here: a later one may
 //! add fields with defaults, but must not change or remove any.
 
-use std::io::{self, IoSlice, IoSliceMut, Read, Write};
-use std::mem::MaybeUninit;
+use std::io::{self, Read, Write};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use quorate_protocol::log::{Finding, Index, Term};
-use rustix::net::{
-    RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer, SendAncillaryMessage, SendFlags,
-    recvmsg, sendmsg,
-};
 use serde::{Deserialize, Serialize};
+
+use crate::node::descriptors;
 
 /// The longest frame: the description of a guest with a full table of flows is far shorter.
 const FRAME_BYTES_MAX: usize = 256 << 20;
@@ -116,27 +113,14 @@ impl Link {
         Ok(frame)
     }
 
-    /// Gives the other process a copy of `descriptor` (unix(7), `SCM_RIGHTS`).
+    /// Gives the other process a copy of `descriptor`.
     pub(super) fn give(&self, descriptor: BorrowedFd<'_>) -> io::Result<()> {
-        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
-        let descriptors = [descriptor];
-        let mut control = SendAncillaryBuffer::new(&mut space);
-        control.push(SendAncillaryMessage::ScmRights(&descriptors));
-        sendmsg(&self.0, &[IoSlice::new(&[0])], &mut control, SendFlags::NOSIGNAL)?;
-        Ok(())
+        descriptors::give(&self.0, Some(descriptor))
     }
 
     /// Takes what the other process gives.
     pub(super) fn take(&self) -> io::Result<OwnedFd> {
-        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
-        let mut control = RecvAncillaryBuffer::new(&mut space);
-        let flags = RecvFlags::CMSG_CLOEXEC;
-        rustix::io::retry_on_intr(|| recvmsg(&self.0, &mut [IoSliceMut::new(&mut [0])], &mut control, flags))?;
-        let given = control.drain().find_map(|message| match message {
-            RecvAncillaryMessage::ScmRights(mut descriptors) => descriptors.next(),
-            _ => None,
-        });
-        given.ok_or_else(|| io::Error::other("a descriptor is missing"))
+        descriptors::take(&self.0)?.ok_or_else(|| io::Error::other("a descriptor is missing"))
     }
 }
 

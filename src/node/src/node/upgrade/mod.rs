@@ -209,7 +209,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         let taps = self.edges.taps().map(copy).collect::<io::Result<_>>();
         Ok(Leaving {
             taps: taps.map_err(|_| Stop::Tap)?,
-            warm: self.executor.leave().ok_or(ExecutorGone)?,
+            warm: self.executor.stop().ok_or(ExecutorGone)?,
             end,
             inputs: self.replica.leave_inputs(),
             duties: self.drain.duties(self.is_ready()),

@@ -11,11 +11,12 @@ use std::time::{Duration, Instant};
 
 use machine::state::parts::BLOCK_BYTES;
 use machine::whole::Definition;
-use quorate_guest::checkpoint::{LoadError, Loaded, Trust};
+use quorate_guest::checkpoint::{Built, LoadError, Loaded, Trust};
+use quorate_guest::copy::builder::{Assembling, Builder, Plan};
 use quorate_guest::copy::load::{WholeLoader, WithCopy};
 use quorate_guest::copy::{Directory, LocalCopy, open_store};
 use quorate_guest::settings::{Config, Tap};
-use quorate_guest::state::{Guest, GuestAssembly, GuestError, NetworkConfig};
+use quorate_guest::state::{GuestError, NetworkConfig};
 use quorate_protocol::log::{Entry, Finding, Index, Log, LogError, NodeId, Payload, Row, Term};
 use quorate_protocol::replica::Start;
 use quorate_store::checkpoints::space_of;
@@ -27,8 +28,8 @@ use super::comparing::{PAGE, Shadow};
 use super::link::{Link, Word, unexpected};
 use super::supervisor::Predecessor;
 use super::{Inherited, names_of};
-use crate::node::executor::RunningGuest;
-use crate::node::scheduling::yield_to_others;
+use crate::node::executor::{GuestProcess, InExecutor, processes};
+use crate::node::scheduling::politely;
 use crate::node::start::TIMEOUT;
 use crate::node::{NodeError, tail};
 
@@ -59,10 +60,11 @@ pub(in crate::node) struct Origin<'a> {
 
 impl Origin<'_> {
     /// The newest checkpoint; see [`WholeLoader::of_any_version`]. For a thread without a runtime.
-    fn load(&self) -> Result<Option<(WithCopy, bool)>, NodeError> {
+    fn load(&self) -> Result<Option<(WithCopy<GuestProcess>, bool)>, NodeError> {
         let attempt = async || {
             let store = open_store(self.config, TIMEOUT, Missing::Refuse).await?;
             let loader = WholeLoader {
+                builder: InExecutor { is_polite: true },
                 directory: self.directory,
                 store: &store,
                 definition: &self.definition,
@@ -94,28 +96,17 @@ impl Origin<'_> {
     }
 }
 
-/// Does long `work` on a thread that lets the running node go first, and waits for it.
-fn politely<T: Send>(work: impl FnOnce() -> T + Send) -> io::Result<T> {
-    std::thread::scope(|scope| {
-        let thread = std::thread::Builder::new().spawn_scoped(scope, || {
-            yield_to_others();
-            work()
-        });
-        thread?.join().map_err(|_| io::Error::other("a thread has panicked"))
-    })
-}
-
 /// The switch, and the digest after it.
 type Go = (Entry, [u8; 32]);
 
 impl Predecessor {
     /// Runs in the shadow until the switch. Returns the guest after it.
-    pub(in crate::node) async fn shadow(&self, origin: &Origin<'_>) -> Result<(RunningGuest, Start), NodeError> {
+    pub(in crate::node) async fn shadow(&self, origin: &Origin<'_>) -> Result<(GuestProcess, Start), NodeError> {
         let mut told = self.listen().map_err(of_link)?;
         let (mut shadow, mut go) = (None, None);
         if let Some(shadow_since) = self.shadow_since {
-            let oom_score = std::fs::read(OOM_SCORE);
-            let _ = std::fs::write(OOM_SCORE, "1000"); // best effort: if memory runs out, the shadow goes first
+            let oom_score = std::fs::read(format!("/proc/self/{OOM_SCORE}"));
+            set_oom_score(b"1000"); // if memory runs out, the shadow goes first
             let (_until_cutover, cutover) = mpsc::channel();
             shadow = self.begin(origin, shadow_since, cutover).await?;
             if let Some(running) = &mut shadow {
@@ -123,7 +114,7 @@ impl Predecessor {
             }
             shadow = shadow.filter(|_| go.is_some());
             go = Some(or_wait(go, &mut told).await?);
-            let _ = oom_score.and_then(|score| std::fs::write(OOM_SCORE, score));
+            let _ = oom_score.map(|score| set_oom_score(&score));
         }
         let (end, digest) = or_wait(go, &mut told).await?;
         let own = match shadow {
@@ -134,8 +125,8 @@ impl Predecessor {
             Some(warm) => warm,
             None => self.receive_state(origin, &end)?,
         };
-        warm.guest.check_supply().map_err(GuestError::from)?;
-        let cluster_state = warm.guest.cluster_state().clone();
+        warm.check_supply().map_err(GuestError::from)?;
+        let cluster_state = warm.cluster_state().clone();
         Ok((
             warm,
             Start {
@@ -212,28 +203,28 @@ impl Predecessor {
     ) -> Result<Option<Shadow>, NodeError> {
         let loaded = politely(|| origin.load()).map_err(of_link)??;
         origin.rehearse().await;
-        let (guest, copy, end) = match loaded {
-            Some(((Loaded { guest, start }, copy), true)) => (guest, copy, start.end),
+        let (mut warm, end) = match loaded {
+            Some(((Loaded { guest, start }, _), true)) => (guest, start.end),
             Some(((Loaded { start, .. }, _), false)) => {
                 let (after, at) = (start.end.index, start.end.index);
                 return self.found(Finding::Differs { after, at }).map(|()| None);
             }
             None => {
                 let copy = LocalCopy::empty(origin.directory).map_err(LoadError::Copy)?;
-                let guest = Guest::new(
-                    &copy.fitted(&origin.definition),
-                    &origin.networks,
-                    origin.saved,
-                    origin.genesis,
-                )?;
-                (guest, copy, origin.genesis.clone())
+                let (builder, supply) = (
+                    InExecutor { is_polite: true },
+                    (&origin.definition, &origin.networks[..]),
+                );
+                (
+                    builder.first(copy, supply, origin.saved, origin.genesis)?,
+                    origin.genesis.clone(),
+                )
             }
         };
         // Otherwise all hosts would write their whole copies at the cutover, while the store has to commit a new term.
-        copy.write_back_until(cutover).map_err(of_link)?;
-        let mut warm = RunningGuest::with_copy(guest, copy);
+        warm.copy().write_back_until(cutover).map_err(of_link)?;
         if !origin.config.direct_blocks {
-            warm.guest.machine_mut().use_portable_code();
+            warm.use_portable_code();
         }
         Shadow::start(warm, end, shadow_since).map(Some).map_err(of_link)
     }
@@ -300,14 +291,19 @@ impl Predecessor {
     }
 
     /// The node's guest after `end`. Its digest may be another one here: the nodes' next vote compares them.
-    fn receive_state(&self, origin: &Origin<'_>, end: &Entry) -> Result<RunningGuest, NodeError> {
+    fn receive_state(&self, origin: &Origin<'_>, end: &Entry) -> Result<GuestProcess, NodeError> {
         let began = Instant::now();
         let broken = |what: &str| of_link(io::Error::other(what));
         self.link.say(&Word::Wants).map_err(of_link)?;
         let description = self.link.receive().map_err(of_link)?;
         let copy = LocalCopy::empty(origin.directory).map_err(LoadError::Copy)?;
-        let mut assembly =
-            GuestAssembly::of_any_version(&copy.fitted(&origin.definition), &origin.networks, &description)?;
+        let plan = Plan {
+            definition: &origin.definition,
+            networks: &origin.networks,
+            description: &description,
+            is_of_any_version: true,
+        };
+        let mut assembly = InExecutor { is_polite: false }.begin(&copy, plan)?;
         while let mut rest @ [_, ..] = &self.link.receive().map_err(of_link)?[..] {
             while !rest.is_empty() {
                 let (space, number, contents) = next_block(&mut rest).ok_or_else(|| broken("a block is truncated"))?;
@@ -315,19 +311,25 @@ impl Predecessor {
                 assembly.put(space, number, contents)?;
             }
         }
-        let guest = assembly.finish()?;
+        let (copy_ms, guest) = (began.elapsed().as_millis(), assembly.finish()?);
         if (guest.applied(), guest.chain()) != (end.index, end.chain.0) {
             return Err(broken("the received state differs from the state at the cutover"));
         }
-        let (copy_ms, warm) = (began.elapsed().as_millis(), RunningGuest::with_copy(guest, copy));
         let hash_ms = began.elapsed().as_millis() - copy_ms;
         info!(copy_ms, hash_ms, "copied the whole state from the old version");
-        Ok(warm)
+        Ok(guest)
     }
 }
 
 /// How soon the kernel ends this process when memory runs out, proc(5).
-const OOM_SCORE: &str = "/proc/self/oom_score_adj";
+const OOM_SCORE: &str = "oom_score_adj";
+
+/// Also for its executor; a later one inherits it.
+fn set_oom_score(score: &[u8]) {
+    for process in processes() {
+        let _ = std::fs::write(process.join(OOM_SCORE), score); // it is only advice
+    }
+}
 
 async fn or_wait(go: Option<Go>, told: &mut oneshot::Receiver<Go>) -> Result<Go, NodeError> {
     match go {

@@ -27,7 +27,7 @@ const SPILLED_BLOCKS: usize = 512;
 const SCRUBBED_PAGES_PER_MS: u64 = 2;
 const SCRUBBED_PAGES_MAX: u64 = 320;
 
-pub(in crate::node) struct Digests {
+pub(super) struct Digests {
     turns: Turns,
     /// The next entry is voted on, with this part.
     postponed: Option<Part>,

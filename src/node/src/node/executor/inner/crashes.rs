@@ -6,18 +6,13 @@
 //! Of two nodes, the vote of one that has given up would leave the other one without a majority for good. So such a node abstains at
 //! first. All that have given up abstain on the same entries, so a vote on one of these is that of a node whose guest still runs.
 
-use std::fs::{self, File};
-use std::io;
+use std::fs::File;
 use std::ops::RangeInclusive;
-use std::path::Path;
 
 use quorate_guest::state::{Care, VOTE_EVERY_NS};
 use quorate_host::crash::{Crash, Watch};
 use quorate_protocol::log::{AgreedTime, Entry, Index, Payload};
 use tracing::{error, warn};
-
-/// Far more than there can be between two checkpoints.
-const KEPT_MAX: usize = 256;
 
 /// In agreed time.
 const ABSTAINS_NS: u64 = 3 * VOTE_EVERY_NS;
@@ -32,42 +27,25 @@ struct Abstention {
 
 /// Those that lie ahead of a guest.
 #[derive(Debug, Default)]
-pub(in crate::node) struct Crashes {
+pub(super) struct Crashes {
     ahead: Vec<Crash>,
     pub(super) watch: Option<Watch>,
     /// The settings ask for portable code without any crash.
-    pub(in crate::node) is_always_portable: bool,
+    is_always_portable: bool,
     /// This process has let the machine fail.
     abstention: Option<Abstention>,
 }
 
 impl Crashes {
-    /// Reads `file` for a guest that has `applied` this entry, and has later crashes written there.
-    pub(in crate::node) fn open(file: &Path, applied: Index) -> Crashes {
-        let text = String::from_utf8_lossy(&fs::read(file).unwrap_or_default()).into_owned();
-        let lines: Vec<&str> = text.lines().filter(|line| Crash::parse(line).is_some()).collect();
-        let lines = &lines[lines.len().saturating_sub(KEPT_MAX)..];
-        let mut ahead: Vec<Crash> = lines.iter().copied().filter_map(Crash::parse).collect();
-        ahead.retain(|crash| crash.index > applied.0);
-        if let Some(crash) = ahead.last() {
-            warn!(
-                entry = crash.index,
-                "this node has crashed while it ran the guest: it uses slower, portable code; report this, and restart it after the next checkpoint"
-            );
-        }
-        let watch = reopen(file, &text, lines).and_then(Watch::start);
-        let failed =
-            |error: &io::Error| warn!(%error, file = %file.display(), "a crash of the CPU engine cannot be recorded");
+    /// Has later crashes appended to `file`.
+    pub(super) fn new(ahead: Vec<Crash>, file: Option<File>, is_always_portable: bool) -> Crashes {
+        let failed = |error: &std::io::Error| warn!(%error, "a crash of the CPU engine cannot be recorded");
         Crashes {
             ahead,
-            watch: watch.inspect_err(failed).ok(),
-            ..Crashes::default()
+            watch: file.and_then(|file| Watch::start(file).inspect_err(failed).ok()),
+            is_always_portable,
+            abstention: None,
         }
-    }
-
-    /// The newest entry in which an earlier process has crashed, if this one has to run that entry again.
-    pub(super) fn last(&self) -> Option<u64> {
-        self.ahead.last().map(|crash| crash.index)
     }
 
     /// `entry` begins. Returns how to apply it.
@@ -111,22 +89,6 @@ impl Crashes {
             _ => None,
         })
     }
-}
-
-/// Opens `file` for appending. It has this `text`, and keeps only these `lines`.
-fn reopen(file: &Path, text: &str, lines: &[&str]) -> io::Result<File> {
-    let kept: String = lines.iter().flat_map(|line| [line, "\n"]).collect();
-    if kept != text {
-        let new = file.with_extension("crashes.new");
-        fs::write(&new, kept)?;
-        File::open(&new)?.sync_all()?;
-        fs::rename(new, file)?;
-    }
-    let file = File::options().create(true).append(true).open(file)?;
-    if !text.is_empty() {
-        file.sync_all()?; // the process that wrote it could not
-    }
-    Ok(file)
 }
 
 fn care(ahead: &[Crash], index: u64, chain: u64) -> Care {
@@ -203,16 +165,5 @@ mod tests {
             [4, 5, 8, 9].map(|voted| crashes.outlived_at(&entry(12, voted), |_, _| true)),
             [None, Some(Index(5)), Some(Index(8)), None]
         );
-    }
-
-    #[test]
-    fn the_file_is_bounded_and_a_torn_line_is_dropped() {
-        let directory = tempfile::tempdir().unwrap();
-        let file = directory.path().join("door.crashes");
-        let lines: String = (1..=300).map(|index| format!("{index} 7 0\n")).collect();
-        fs::write(&file, [lines.as_bytes(), b"301 7\xff"].concat()).unwrap();
-        assert_eq!(Crashes::open(&file, Index(298)).ahead.len(), 2);
-        let kept = fs::read_to_string(&file).unwrap();
-        assert!(kept.lines().count() == KEPT_MAX && kept.ends_with("\n300 7 0\n"));
     }
 }

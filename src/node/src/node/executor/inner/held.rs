@@ -52,3 +52,23 @@ impl OwnDigests {
         self.0.get(&index).map(|own| *own == digest)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_most_nodes_have_is_compared_with_the_own_state() {
+        let mut own = OwnDigests::default();
+        let state = |index, digest| StateDigest {
+            index: Index(index),
+            digest: [digest; 32],
+        };
+        own.note(state(5, 1));
+        assert_eq!(own.is(Index(5), [1; 32]), Some(true));
+        assert_eq!(own.is(Index(5), [2; 32]), Some(false));
+        assert_eq!(own.is(Index(6), [1; 32]), None);
+        (6..1000).for_each(|index| own.note(state(index, 1)));
+        assert_eq!((own.is(Index(5), [1; 32]), own.0.len()), (None, OWN_MAX));
+    }
+}

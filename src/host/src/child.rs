@@ -1,0 +1,36 @@
+//! What a node does to its executor's process, and what that process does first.
+#![allow(unsafe_code)]
+
+use std::fs;
+use std::io;
+use std::os::fd::RawFd;
+
+/// Closes all but the standard streams, whatever has started the node. Call this before the process opens anything.
+///
+/// # Errors
+/// The kernel does not list them.
+pub fn close_inherited() -> io::Result<()> {
+    let names = fs::read_dir("/proc/self/fd")?.flatten().map(|it| it.file_name());
+    let descriptors: Vec<RawFd> = names.filter_map(|name| name.to_str()?.parse().ok()).collect();
+    for descriptor in descriptors.into_iter().filter(|it| *it > libc::STDERR_FILENO) {
+        let _ = nix::unistd::close(descriptor); // that of the list is closed already
+    }
+    Ok(())
+}
+
+/// Gives the `thread` with this id the policy `SCHED_IDLE`, or that of the calling thread.
+///
+/// # Errors
+/// The thread is gone, or this process may not do that.
+pub fn set_idle(thread: libc::pid_t, is_idle: bool) -> io::Result<()> {
+    // SAFETY: zeroes are a valid sched_param, and both calls only read their arguments.
+    let result = unsafe {
+        let policy = if is_idle {
+            libc::SCHED_IDLE
+        } else {
+            libc::sched_getscheduler(0)
+        };
+        libc::sched_setscheduler(thread, policy, &std::mem::zeroed())
+    };
+    nix::errno::Errno::result(result).map(drop).map_err(io::Error::from)
+}

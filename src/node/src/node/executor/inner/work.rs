@@ -1,0 +1,388 @@
+//! Runs the log: applies committed entries in order, and tells the node what follows from each. Digests are also computed here, in slices
+//! between entries.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::time::{Duration, Instant};
+
+use machine::disk::Overlay;
+use machine::state::Part;
+use nat::view::ViewChange;
+use quorate_guest::checkpoint::Record;
+use quorate_guest::state::{Effect, LateDigest, Outcome, Output};
+use quorate_protocol::log::{Entry, Index, NodeId, Payload, StateDigest};
+use quorate_protocol::replica::cluster_state::ClusterEvent;
+
+use super::RunningGuest;
+use super::crashes::Crashes;
+use super::held::{Held, OwnDigests};
+use super::line::Line;
+use super::observed::Counts;
+use super::pictures::Pictures;
+use super::ports;
+use crate::admin::DiskStatus;
+use crate::node::executor::frames::{Frames, invalid};
+use crate::node::executor::messages::{Ask, Call, News, Order, Ran, Run};
+use crate::node::flows::Listed;
+
+/// Digest requests that may wait for a later index: consoles and tests ask for a few, never for many.
+const DIGESTS_WAITING_MAX: usize = 32;
+/// A guest can let its watchdog run out in every entry, and must not fill the host's journal.
+const WATCHDOG_QUIET_NS: u64 = 10_000_000_000;
+/// Each output of an entry with at most so many inputs goes to the node at once.
+const FEW_INPUTS: usize = 4;
+/// Otherwise the guest has many answers to give, and the node is woken at most this often.
+const BATCH_EVERY: Duration = Duration::from_micros(250);
+
+/// Until the order to leave.
+pub(super) fn run(run: Run, warm: &mut RunningGuest, orders: &mut Frames, line: &Line) -> io::Result<()> {
+    let file = line.ask_for_file(Ask::CrashesFile);
+    let mut work = Work {
+        me: run.me,
+        warm,
+        line,
+        crashes: Crashes::new(run.crashes, file, run.is_always_portable),
+        votes_late: run.votes_late,
+        pictures: Pictures::new(run.seats),
+        views: BTreeMap::new(),
+        ports: ports::Told::nothing(run.nics),
+        wanted: Vec::new(),
+        record: Record::default(),
+        held: run.holds_outputs.then(Held::default),
+        own: OwnDigests::default(),
+        watchdog_quiet_until: 0,
+        has_run: false,
+    };
+    work.ports.follow(&work.warm.guest, line);
+    loop {
+        line.flush();
+        match work.next(orders)? {
+            Order::Leave => break,
+            order => work.obey(order),
+        }
+    }
+    line.reply(&());
+    Ok(())
+}
+
+struct Work<'a> {
+    me: NodeId,
+    warm: &'a mut RunningGuest,
+    line: &'a Line,
+    crashes: Crashes,
+    votes_late: bool,
+    pictures: Pictures,
+    /// Those that the node has, by NIC.
+    views: BTreeMap<u8, nat::View>,
+    ports: ports::Told,
+    /// The later entries whose digests were asked for.
+    wanted: Vec<Index>,
+    /// Output that waits for the next checkpoint.
+    record: Record,
+    /// Outputs that wait for a majority; `None`: they need none.
+    held: Option<Held>,
+    own: OwnDigests,
+    /// In ns of the monotonic clock.
+    watchdog_quiet_until: u64,
+    has_run: bool,
+}
+
+impl Work<'_> {
+    /// Takes the pictures that are due, and waits for the next order.
+    fn next(&mut self, orders: &mut Frames) -> io::Result<Order> {
+        loop {
+            let due = self.pictures.look(self.warm.guest.machine(), self.line);
+            while self.warm.digests.are_waiting() && !orders.has_next(Duration::ZERO) {
+                self.vote_late(Duration::ZERO);
+                self.line.flush();
+            }
+            if due.is_none_or(|due| orders.has_next(due.saturating_duration_since(Instant::now()))) {
+                let Call::Order(order) = orders.next()? else {
+                    return Err(invalid("a call while the log runs"));
+                };
+                return Ok(order);
+            }
+        }
+    }
+
+    fn obey(&mut self, order: Order) {
+        let line = self.line;
+        match order {
+            Order::Apply {
+                entry,
+                received,
+                is_silent,
+            } => {
+                let ran = self.apply(&entry, received, is_silent);
+                self.ports.follow(&self.warm.guest, line);
+                line.tell(&News::Ran(Box::new(ran)), &[]);
+                line.flush();
+                self.answer_digests();
+                self.pictures.capture.ran(entry.seats_used());
+                self.warm.look_ahead();
+            }
+            Order::Watched(seats) => {
+                self.pictures.watch(seats);
+                line.tell(&News::Looks, &[]);
+            }
+            Order::Evidence => {
+                self.warm.guest.machine_mut().scrub_all_memory();
+                self.warm.send_whole(line, &mut self.record);
+            }
+            Order::Flows(after) => line.tell(&News::Flows(Listed::of(&self.warm.guest, after)), &[]),
+            Order::SnapshotAll => self.warm.lose_base(),
+            Order::Digest(at) => {
+                let applied = self.warm.guest.applied();
+                let at = at.unwrap_or(applied);
+                let is_possible = at == applied || at > applied && self.wanted.len() < DIGESTS_WAITING_MAX;
+                self.wanted.extend(is_possible.then_some(at));
+                line.tell(&News::Asked(is_possible), &[]);
+                self.answer_digests();
+            }
+            Order::Announce => ports::announce(&self.warm.guest, line),
+            Order::Leave => {}
+        }
+    }
+
+    fn apply(&mut self, entry: &Entry, received: u64, is_silent: bool) -> Ran {
+        let start = Instant::now();
+        let had_timed_out = self.warm.guest.machine().has_watchdog_timed_out();
+        let before = Counts::of(self.warm.guest.machine());
+        let outcome = self.execute(entry, received, is_silent);
+        let is_first = !std::mem::replace(&mut self.has_run, true);
+        let observed = before.observe(&self.warm.guest, (entry, &outcome), is_first);
+        self.vote_late(start.elapsed()); // it is a part of the guest's speed, by which the nodes keep in step
+        let ran_ns = u64::try_from(start.elapsed().as_nanos()).unwrap_or(u64::MAX);
+        self.record(entry, &outcome);
+        if !had_timed_out {
+            self.report_watchdog(entry.index, received);
+        }
+        let stands = Instant::now();
+        let (digest, vote) = self.begin_vote(entry.index, &outcome);
+        let (snapshot_ns, differs) = self.conclude(entry, &outcome.turns, digest, stands);
+        if outcome.vote {
+            self.line.tell(&News::Unsaved(self.warm.unsaved()), &[]);
+        }
+        let views = self.changed_views();
+        let (guest, machine) = (&self.warm.guest, self.warm.guest.machine());
+        Ran {
+            activity: outcome.activity,
+            gateway_pending: guest.gateway_pending(),
+            executed: outcome.executed,
+            ran_ns,
+            time: guest.time(),
+            serial: outcome.serial,
+            dropped: outcome.dropped,
+            drops: outcome.drops,
+            wrong_source: outcome.wrong_source,
+            views,
+            vote,
+            snapshot_ns,
+            differs,
+            stopped: guest.stopped().cloned(),
+            disks: machine.disks().map(disk_status).collect(),
+            named_snapshots: machine.snapshots(),
+            written: self.warm.written(),
+            cpus: machine.cpu_count(),
+            memory: machine.ram_size().map(|size| (size, machine.ram_used_bytes())),
+            network_failure: outcome.network_failure,
+            observed,
+        }
+    }
+
+    fn changed_views(&mut self) -> Vec<(u8, ViewChange)> {
+        let mut changes = Vec::new();
+        for (nic, nat) in self.warm.guest.translations() {
+            let before = self.views.get(&nic);
+            if before.is_none_or(|before| before.generation() != nat.view_generation()) {
+                let view = nat.view();
+                changes.push((nic, view.change_since(before)));
+                self.views.insert(nic, view);
+            }
+        }
+        changes
+    }
+
+    /// The digest after the entry at `index` if it is voted on, and the vote if that is known at once.
+    fn begin_vote(&mut self, index: Index, outcome: &Outcome) -> (Option<LateDigest>, Option<StateDigest>) {
+        let RunningGuest { guest, digests, .. } = &mut *self.warm;
+        // What waits for a majority is voted on.
+        let waits = self.held.as_ref().is_some_and(|held| held.newest() == Some(index));
+        let Some(part) = digests.part(guest, outcome).or(waits.then_some(Part::ALL)) else {
+            return (None, None);
+        };
+        let digest = digests.begin(guest, part);
+        // After a crash of the engine, the node must know its digest before it reads the votes of others.
+        let is_doubtful = self.crashes.abstains(index) || self.crashes.has_given_up();
+        if waits || is_doubtful || !self.votes_late || outcome.turns.contains(&ClusterEvent::Switched) {
+            guest.machine_mut().hash_some(usize::MAX);
+        }
+        let mut votes = self.votes(Duration::ZERO);
+        let vote = votes.pop_if(|vote| vote.index == index);
+        votes
+            .into_iter()
+            .for_each(|vote| self.line.tell(&News::Vote(vote), &[]));
+        (Some(digest), vote)
+    }
+
+    fn votes(&mut self, ran: Duration) -> Vec<StateDigest> {
+        let mut votes = self.warm.digests.work(&mut self.warm.guest, ran);
+        votes.iter().for_each(|vote| self.own.note(*vote));
+        votes.retain(|vote| !self.crashes.abstains(vote.index));
+        votes
+    }
+
+    fn vote_late(&mut self, ran: Duration) {
+        for vote in self.votes(ran) {
+            self.line.tell(&News::Vote(vote), &[]);
+        }
+    }
+
+    /// Lets the guest apply `entry`, and passes on its effects. A crash meanwhile is recorded.
+    fn execute(&mut self, entry: &Entry, received: u64, is_silent: bool) -> Outcome {
+        let (line, me, held) = (self.line, self.me, &mut self.held);
+        let (care, watch) = (self.crashes.begin(entry), &self.crashes.watch);
+        let (mut woken_at, mut has_unsent) = (None::<Instant>, false);
+        line.tell(&News::Begins, &[]);
+        let outcome = self
+            .warm
+            .guest
+            .apply_with_care(entry, care, &mut |effect| match *effect {
+                Effect::Emit(ref output) => {
+                    watch.iter().for_each(|watch| watch.count_output());
+                    if let Some(held) = held {
+                        if held.push(entry.index, received, output) {
+                            line.tell(&News::Withheld, &[]);
+                        }
+                        return;
+                    }
+                    tell_output(line, output);
+                    let is_awaited = !is_silent || output.owner == Some(me);
+                    let is_due =
+                        entry.inputs.len() <= FEW_INPUTS || woken_at.is_none_or(|at| at.elapsed() >= BATCH_EVERY);
+                    has_unsent = is_awaited && !is_due;
+                    if is_awaited && is_due {
+                        line.flush();
+                        woken_at = Some(Instant::now());
+                    }
+                }
+                Effect::Moved { nic, flow, node } => {
+                    line.tell(&News::Moved { nic, flow, node }, &[]);
+                    if node == me {
+                        line.flush();
+                    }
+                }
+                Effect::Acknowledged { nic, flow, number } => line.tell(&News::Acknowledged { nic, flow, number }, &[]),
+                // The node knows it from the log, and acts when it hears that the entry begins.
+                Effect::Membership { .. } => line.flush(),
+            });
+        watch.iter().for_each(|watch| watch.end());
+        if has_unsent && (outcome.vote || self.warm.digests.are_waiting()) {
+            line.flush();
+        }
+        outcome
+    }
+
+    fn report_watchdog(&mut self, index: Index, now_ns: u64) {
+        if now_ns >= self.watchdog_quiet_until && self.warm.guest.machine().has_watchdog_timed_out() {
+            self.watchdog_quiet_until = now_ns + WATCHDOG_QUIET_NS;
+            tracing::warn!(index = index.0, "the guest's watchdog has timed out");
+        }
+    }
+
+    /// What follows here from what an entry says of the cluster. `vote`: the digest after it; the guest `stands` still since then. Returns
+    /// how long it has stood for a draft, and the entry after which this node's state is not the majority's.
+    fn conclude(
+        &mut self,
+        entry: &Entry,
+        turns: &[ClusterEvent],
+        vote: Option<LateDigest>,
+        stands: Instant,
+    ) -> (Option<u64>, Option<Index>) {
+        let is_other = |index, digest| self.own.is(index, digest) == Some(false);
+        let (mut draft_ns, mut wrong, mut differs) = (None, None, self.crashes.outlived_at(entry, is_other));
+        for turn in turns {
+            match turn {
+                ClusterEvent::Snapshot(uploader) => {
+                    let digest = vote.clone().expect("a draft is voted on");
+                    // An uploader votes when it is done.
+                    let uploads = *uploader == self.me && !self.crashes.abstains(entry.index);
+                    self.warm.draft(self.line, (entry, digest), uploads, &mut self.record);
+                    draft_ns = Some(u64::try_from(stands.elapsed().as_nanos()).unwrap_or(u64::MAX));
+                }
+                ClusterEvent::Stored(index, _) => {
+                    self.warm.forget_before(*index);
+                    self.record.forget(*index);
+                }
+                // Others may agree before this node's vote is in the log.
+                ClusterEvent::Agreed(index, digest) | ClusterEvent::Unopposed(index, digest) => {
+                    match self.own.is(*index, *digest) {
+                        Some(true) => self.release(*index),
+                        // Its vote must not stop a node whose engine has not crashed.
+                        Some(false) if self.crashes.has_given_up() => differs = Some(*index),
+                        Some(false) => wrong = Some(*index),
+                        None => {}
+                    }
+                }
+                // Not for the vote of an earlier start, and also if it was let in again since.
+                ClusterEvent::Evicted(node, index) if *node == self.me => {
+                    differs = differs.or(wrong.filter(|wrong| wrong == index))
+                }
+                _ => {}
+            }
+        }
+        (draft_ns, differs)
+    }
+
+    /// Most nodes, or all that are there, have the same state after the entry at `agreed`: what it and earlier ones sent may leave.
+    fn release(&mut self, agreed: Index) {
+        for (received, output) in self.held.iter_mut().flat_map(|held| held.until(agreed)) {
+            self.line.tell(&News::Released(received), &[]);
+            tell_output(self.line, &output);
+        }
+    }
+
+    /// Note what the next checkpoint shows to people.
+    fn record(&mut self, entry: &Entry, outcome: &Outcome) {
+        let (index, at) = (entry.index, entry.grant.until);
+        for input in &entry.inputs {
+            if let Payload::Frame { nic, bytes, .. } = &input.payload {
+                self.record.frame(index, at, true, (*nic, bytes));
+            }
+        }
+        for effect in &outcome.effects {
+            if let Effect::Emit(output) = effect {
+                self.record.frame(index, at, false, (output.nic, &output.bytes));
+            }
+        }
+        for out in &outcome.serial {
+            self.record.print(index, at, out.port, &out.bytes);
+        }
+    }
+
+    fn answer_digests(&mut self) {
+        let applied = self.warm.guest.applied();
+        if self.wanted.extract_if(.., |at| *at == applied).count() > 0 {
+            let digest = self.warm.guest.current_digest().digest;
+            self.line.tell(&News::Digest(digest), &[]);
+        }
+    }
+}
+
+fn tell_output(line: &Line, output: &Output) {
+    let news = News::Output {
+        nic: output.nic,
+        owner: output.owner,
+        flow: output.flow,
+        tcp: output.tcp,
+        by_guest: output.by_guest,
+    };
+    line.tell(&news, &output.bytes);
+}
+
+fn disk_status(disk: &Overlay) -> DiskStatus {
+    DiskStatus {
+        written_bytes: disk.written_bytes(),
+        written_bytes_max: disk.written_bytes_max(),
+    }
+}

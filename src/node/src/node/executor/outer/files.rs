@@ -1,0 +1,92 @@
+//! Serves the files of an executor's guest: it reads their images, and writes their blocks into the node's copy.
+
+use std::fs::File;
+use std::io::{self, Write};
+use std::os::fd::AsFd;
+use std::os::unix::net::UnixStream;
+use std::sync::Arc;
+
+use machine::disk::{BLOCK_BYTES, Disk, Image};
+use machine::whole::Definition;
+use quorate_guest::copy::lending::Lending;
+use quorate_guest::state::NetworkConfig;
+use serde::Serialize;
+
+use crate::node::descriptors;
+use crate::node::executor::frames::{frame, invalid, put_head};
+use crate::node::executor::inner::READ_BYTES_MAX;
+use crate::node::executor::supply::Supply;
+
+#[derive(Default)]
+pub(super) struct Files {
+    /// With their digests. The guest may use each that it was ever given.
+    images: Vec<([u8; 32], Arc<dyn Image>)>,
+    /// `None`: the guest has files of its own.
+    pub lending: Option<Arc<Lending>>,
+    pub crashes: Option<File>,
+    buffer: Vec<u8>,
+}
+
+impl Files {
+    /// From now on, the executor can read the images of `definition`. They replace those with the same contents.
+    pub(super) fn supply(&mut self, definition: &Definition, networks: &[NetworkConfig]) -> Supply {
+        let mut given = Vec::new();
+        Supply::of(definition, networks, |disk: &Disk| {
+            let is_same = |(number, (digest, image)): &(usize, &([u8; 32], Arc<dyn Image>))| {
+                (*digest, image.bytes()) == (disk.digest, disk.image.bytes()) && !given.contains(number)
+            };
+            let known = self.images.iter().enumerate().find(is_same).map(|(number, _)| number);
+            let (number, image) = (
+                known.unwrap_or(self.images.len()),
+                (disk.digest, Arc::clone(&disk.image)),
+            );
+            self.images.splice(number..known.map_or(number, |it| it + 1), [image]);
+            given.push(number);
+            number as u32
+        })
+    }
+
+    pub(super) fn lending(&self) -> io::Result<&Arc<Lending>> {
+        self.lending.as_ref().ok_or_else(|| invalid("it has no copy"))
+    }
+
+    pub(super) fn read_image(&mut self, mut to: &UnixStream, image: u32, offset: u64, bytes: u32) -> io::Result<()> {
+        let is_inside = |(_, image): &&(_, Arc<dyn Image>)| {
+            offset.checked_add(bytes.into()).is_some_and(|end| end <= image.bytes())
+        };
+        let image = self.images.get(image as usize).filter(is_inside);
+        let (_, image) = image
+            .filter(|_| bytes as usize <= READ_BYTES_MAX)
+            .ok_or_else(|| invalid("a read outside of its images"))?;
+        self.buffer.clear();
+        put_head(&mut self.buffer, &(), bytes as usize);
+        let start = self.buffer.len();
+        self.buffer.resize(start + bytes as usize, 0);
+        image.read(offset, &mut self.buffer[start..]);
+        to.write_all(&self.buffer)
+    }
+
+    pub(super) fn read_slot(&self, mut to: &UnixStream, slot: u32) -> io::Result<()> {
+        let contents = self.lending()?.loans().contents(slot);
+        let contents = contents.ok_or_else(|| invalid("a read outside of its disks"))?;
+        to.write_all(&frame(&(), &contents.read()))
+    }
+
+    pub(super) fn store(&self, to: &UnixStream, hashes: &[[u8; 32]], contents: &[u8]) -> io::Result<()> {
+        let (contents, _) = contents.as_chunks::<BLOCK_BYTES>();
+        let blocks = Vec::from_iter(hashes.iter().copied().zip(contents));
+        answer(to, &self.lending()?.store(&blocks))
+    }
+
+    pub(super) fn give_blocks(&self, to: &UnixStream) -> io::Result<()> {
+        descriptors::give(to, Some(self.lending()?.reader()?.as_fd()))
+    }
+
+    pub(super) fn give_crashes(&mut self, to: &UnixStream) -> io::Result<()> {
+        descriptors::give(to, self.crashes.take().as_ref().map(AsFd::as_fd))
+    }
+}
+
+pub(super) fn answer(mut to: &UnixStream, value: &impl Serialize) -> io::Result<()> {
+    to.write_all(&frame(value, &[]))
+}

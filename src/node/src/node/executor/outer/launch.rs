@@ -1,0 +1,233 @@
+//! Starts an executor, and ends the node if that fails. A node without its guest can do nothing, and its service starts it again.
+
+use std::ffi::OsStr;
+use std::io::{self, BufRead, BufReader, Read};
+use std::net::Shutdown;
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
+use std::os::unix::process::{CommandExt, ExitStatusExt};
+use std::path::PathBuf;
+use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::mpsc::{Sender, SyncSender, channel, sync_channel};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use quorate_history::Text;
+use quorate_host::failure::Exit;
+use quorate_host::lifetime;
+use tracing::{error, info, warn};
+
+use super::Orders;
+use crate::node::executor::frames::{Frames, UNTRUSTED_BYTES_MAX};
+use crate::node::executor::inner::{self, PANIC_EXIT, RunningGuest, Sockets};
+
+/// The environment may have the database's password. An executor gets only what loaders and debugging tools read.
+const VARIABLES: [&str; 6] = ["LD_", "GLIBC_TUNABLES", "QEMU_", "RUST_BACKTRACE", "ASAN_", "UBSAN_"];
+/// Of a line of its standard error.
+const LINE_BYTES_MAX: u64 = 4096;
+/// An executor that has closed its sockets exits within this time.
+const EXITS_WITHIN: Duration = Duration::from_secs(5);
+/// The kernel gives at most its `net.core.wmem_max`.
+const SOCKET_BYTES: usize = 1 << 20;
+
+/// The way to a thread with the node's first priority, which all that it starts inherits. `None`: executors are threads.
+static LAUNCHER: OnceLock<Sender<SyncSender<io::Result<Connection>>>> = OnceLock::new();
+/// The executors that are not being ended on purpose.
+static PROCESSES: Mutex<Vec<u32>> = Mutex::new(Vec::new());
+
+/// From now on, each guest of a node runs in a process `PROGRAM executor`, which must call [`main`](inner::main). Otherwise it runs on a
+/// thread, and shares its memory with the keys.
+///
+/// # Errors
+/// The host cannot make a thread.
+pub fn use_processes() -> io::Result<()> {
+    let (launcher, requests) = channel::<SyncSender<io::Result<Connection>>>();
+    let launch = move || {
+        requests
+            .into_iter()
+            .for_each(|to| drop(to.send(Connection::to_process())))
+    };
+    thread::Builder::new().name("launcher".into()).spawn(launch)?;
+    let _ = LAUNCHER.set(launcher); // there is one already
+    Ok(())
+}
+
+/// The directories in `/proc` of this process and its executors.
+pub(crate) fn processes() -> Vec<PathBuf> {
+    let executors = Vec::from_iter(running().iter().map(|id| format!("/proc/{id}").into()));
+    ["/proc/self".into()].into_iter().chain(executors).collect()
+}
+
+fn running() -> MutexGuard<'static, Vec<u32>> {
+    PROCESSES.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// The node's ends of the sockets. Dropping this ends the executor, and waits until its memory is free.
+pub(super) struct Connection {
+    pub orders: Orders,
+    pub news: Frames,
+    /// Its drafts come here.
+    pub calls: UnixStream,
+    /// `None`: it is a thread.
+    pub process: Option<u32>,
+    /// It waits for the executor's end.
+    thread: Option<JoinHandle<Option<RunningGuest>>>,
+}
+
+impl Connection {
+    /// To a new executor without a guest.
+    pub(super) fn open() -> Connection {
+        let (to, launched) = sync_channel(1);
+        let opened = match LAUNCHER.get().map(|launcher| launcher.send(to)) {
+            Some(_) => launched.recv().unwrap_or_else(|error| Err(io::Error::other(error))),
+            None => Connection::to_thread(None),
+        };
+        opened.unwrap_or_else(|error| {
+            end(
+                Exit::Temporary as i32,
+                &format!("the executor cannot be started: {error}"),
+            )
+        })
+    }
+
+    pub(super) fn to_thread(warm: Option<RunningGuest>) -> io::Result<Connection> {
+        let (mut connection, sockets) = Connection::unconnected()?;
+        let serve = || inner::serve(sockets, warm).ok().flatten();
+        connection.thread = Some(thread::Builder::new().name("watcher".into()).spawn(serve)?);
+        Ok(connection)
+    }
+
+    fn to_process() -> io::Result<Connection> {
+        let ((mut connection, sockets), (to, started)) = (Connection::unconnected()?, sync_channel(1));
+        // The process ends with the thread that has started it.
+        let keep = move || {
+            match spawn(sockets) {
+                Ok(child) => {
+                    running().push(child.id());
+                    drop(to.send(Ok(child.id())));
+                    watch(child);
+                }
+                Err(error) => drop(to.send(Err(error))),
+            }
+            None
+        };
+        connection.thread = Some(thread::Builder::new().name("watcher".into()).spawn(keep)?);
+        connection.process = Some(started.recv().map_err(io::Error::other)??);
+        Ok(connection)
+    }
+
+    fn unconnected() -> io::Result<(Connection, Sockets)> {
+        let ((calls, its_calls), (news, its_news)) = (UnixStream::pair()?, UnixStream::pair()?);
+        for socket in [&calls, &its_calls, &news, &its_news] {
+            rustix::net::sockopt::set_socket_send_buffer_size(socket, SOCKET_BYTES)?;
+        }
+        let connection = Connection {
+            orders: Orders::start(calls.try_clone()?)?,
+            news: Frames::new(news, UNTRUSTED_BYTES_MAX),
+            calls,
+            process: None,
+            thread: None,
+        };
+        let (calls, news) = (its_calls, its_news);
+        Ok((connection, Sockets { calls, news }))
+    }
+
+    /// Ends the executor. Returns the guest of a thread.
+    pub(super) fn close(&mut self) -> Option<RunningGuest> {
+        if let Some(process) = self.process.take() {
+            running().retain(|id| *id != process);
+            let _ = kill(Pid::from_raw(process.cast_signed()), Signal::SIGKILL); // it is gone already
+        }
+        for socket in [&self.calls, self.news.socket()] {
+            let _ = socket.shutdown(Shutdown::Both); // it was
+        }
+        self.thread.take()?.join().ok()?
+    }
+
+    /// The executor is gone, or has said something impossible.
+    pub(super) fn lost(&self, error: &io::Error) -> ! {
+        assert!(self.process.is_some(), "the executor's thread has failed: {error}");
+        if error.kind() != io::ErrorKind::InvalidData {
+            thread::sleep(EXITS_WITHIN); // its watcher says why, and ends this process
+        }
+        misbehaves(error)
+    }
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        self.close();
+    }
+}
+
+/// No sound executor does that.
+pub(super) fn misbehaves(error: &io::Error) -> ! {
+    let why = format!(
+        "the executor has misbehaved: {error}. The guest may have broken out of the CPU engine; see docs/reference/security.md"
+    );
+    end(Exit::Temporary as i32, &why)
+}
+
+fn end(code: i32, why: &str) -> ! {
+    error!("{why}; this node exits");
+    std::process::exit(code)
+}
+
+/// It is this program, whatever a package has put into its place meanwhile.
+fn spawn(sockets: Sockets) -> io::Result<Child> {
+    let is_passed = |name: &OsStr| {
+        VARIABLES
+            .iter()
+            .any(|it| name.as_encoded_bytes().starts_with(it.as_bytes()))
+    };
+    let mut command = Command::new("/proc/self/exe");
+    command.arg0("quorate").arg("executor").current_dir("/").env_clear();
+    command.envs(std::env::vars_os().filter(|(name, _)| is_passed(name)));
+    command
+        .stdin(OwnedFd::from(sockets.calls))
+        .stdout(OwnedFd::from(sockets.news));
+    lifetime::tie(&mut command);
+    command.stderr(Stdio::piped()).spawn()
+}
+
+/// Passes its messages on, until it ends.
+fn watch(mut child: Child) {
+    if let Some(mut lines) = child.stderr.take().map(BufReader::new) {
+        let mut line = Vec::new();
+        while let Ok(1..) = (&mut lines).take(LINE_BYTES_MAX).read_until(b'\n', &mut line) {
+            say(String::from_utf8_lossy(&line).trim());
+            line.clear();
+        }
+    }
+    let status = child.wait();
+    if running().contains(&child.id()) {
+        let how = status.as_ref().map_or_else(ToString::to_string, ToString::to_string);
+        end(
+            status.map_or(Exit::Temporary as i32, exit_code),
+            &format!("the executor has ended ({how})"),
+        );
+    }
+}
+
+/// A line of the executor's log begins with its level. Others come from a panic or from the engine.
+fn say(line: &str) {
+    match line.split_once(' ').unwrap_or((line, "")) {
+        ("", _) => {}
+        ("INFO", text) => info!("{}", Text::from(text)),
+        ("WARN", text) => warn!("{}", Text::from(text)),
+        ("ERROR", text) => error!("{}", Text::from(text)),
+        _ => error!("the executor: {}", Text::from(line)),
+    }
+}
+
+/// That of the node. A panic would come again after each start.
+fn exit_code(of_executor: ExitStatus) -> i32 {
+    match (of_executor.signal(), of_executor.code()) {
+        (Some(signal), _) => 128 + signal,
+        (_, Some(PANIC_EXIT)) => Exit::Divergence as i32,
+        _ => Exit::Temporary as i32,
+    }
+}

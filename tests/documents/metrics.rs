@@ -111,7 +111,7 @@ fn the_page_has_the_drop_reasons_of_the_program() {
         ("admission.rs", "Verdict::Drop(\""),
         ("edge.rs", "=>Err(\""),
         ("edge.rs", "|Err(\""),
-        ("executor/ports.rs", "count_lost(\""),
+        ("executor/messages.rs", ".chain([\""),
     ] {
         let source = source(&format!("src/node/src/node/{file}"));
         let calls = source.split(call).skip(1);

@@ -1,5 +1,5 @@
 /* Preloaded into a node, this crashes its executor in the entry in which the guest echoes a certain UDP datagram.
- * The datagram is "crash X", where X is one of the characters of CRASH_ON. */
+ * The datagram is "crash X", where X is one of the characters of LD_CRASH_ON. */
 #define _GNU_SOURCE
 #include <stdlib.h>
 #include <string.h>
@@ -9,7 +9,10 @@ enum { UDP_HEADER_BYTES = 8, ECHO_PORT = 7, SHORT_BYTES = 128 };
 static const char *fatal;
 void *__memmove_chk(void *to, const void *from, size_t bytes, size_t room);
 
-__attribute__((constructor)) static void arm(void) { fatal = getenv("CRASH_ON"); }
+/* An executor gets only variables with such names. */
+__attribute__((constructor)) static void arm(int count, char **arguments) {
+    fatal = count == 2 && strcmp(arguments[1], "executor") == 0 ? getenv("LD_CRASH_ON") : NULL;
+}
 
 void *memcpy(void *to, const void *from, size_t bytes) {
     const char *start = from, *found = fatal && bytes < SHORT_BYTES ? memmem(from, bytes, "crash ", 6) : NULL;

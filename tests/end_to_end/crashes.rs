@@ -1,7 +1,6 @@
-//! Nodes that die of a signal while they run an entry, as they would of a bug in the CPU engine.
+//! Executors that die of a signal while they run an entry, as they would of a bug in the CPU engine.
 
 use std::net::UdpSocket;
-use std::os::unix::process::ExitStatusExt;
 use std::time::Instant;
 
 use harness::lab::gray::start_preloaded;
@@ -16,8 +15,7 @@ const DIVERGENCE: i32 = 70;
 
 /// Each node crashes on `a` always, on `f` in its first process, and on its own number.
 fn start(nodes: usize) -> Option<(Lab, TempDir)> {
-    let lines =
-        "export CRASH_ON=a${node##*node}\n[ -e \"$node/has-run\" ] || CRASH_ON=f$CRASH_ON\ntouch \"$node/has-run\"";
+    let lines = "export LD_CRASH_ON=a${node##*node}\n[ -e \"$node/has-run\" ] || LD_CRASH_ON=f$LD_CRASH_ON\ntouch \"$node/has-run\"";
     start_preloaded(
         Setup {
             nodes,
@@ -41,7 +39,7 @@ fn crash(lab: &mut Lab, kind: char, is_over: impl Fn(&mut Lab, &[usize]) -> bool
             if lab
                 .cluster
                 .ended(index)
-                .is_some_and(|it| it.signal() == Some(libc::SIGSEGV))
+                .is_some_and(|it| it.code() == Some(128 + libc::SIGSEGV))
             {
                 *count += 1;
                 lab.cluster.start_node(index).unwrap();

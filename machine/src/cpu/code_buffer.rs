@@ -5,6 +5,7 @@
 
 use std::fs;
 use std::path::Path;
+use std::sync::LazyLock;
 
 use super::{MemoryBlock, known_code};
 use crate::ram::ask_for;
@@ -42,7 +43,7 @@ pub(crate) fn address_bytes_min(guest: &[MemoryBlock], processors: u8) -> u64 {
 
 /// For this process and each processor of a guest with this memory, in MiB.
 pub(super) fn mebibytes(guest: &[MemoryBlock], processors: u8) -> u16 {
-    let memory = host_bytes().min(crate::host_files::MEMORY_LIMIT.unwrap_or(u64::MAX));
+    let memory = host_bytes().min(MEMORY_LIMIT.unwrap_or(u64::MAX));
     let least = bytes_min(guest);
     let mut bytes = (memory / SHARE / u64::from(processors)).clamp(least, BYTES_MAX);
     while bytes > least && ask_for((VIEWS + 1) * bytes).is_err() {
@@ -51,10 +52,9 @@ pub(super) fn mebibytes(guest: &[MemoryBlock], processors: u8) -> u16 {
     u16::try_from(bytes >> 20).expect("at most 1 GiB")
 }
 
-/// Of this process's control groups.
-pub(crate) fn memory_limit() -> Option<u64> {
-    limit(Path::new(CGROUPS), &fs::read_to_string("/proc/self/cgroup").ok()?)
-}
+/// The bytes that the control groups of this process allow.
+pub(crate) static MEMORY_LIMIT: LazyLock<Option<u64>> =
+    LazyLock::new(|| limit(Path::new(CGROUPS), &fs::read_to_string("/proc/self/cgroup").ok()?));
 
 fn host_bytes() -> u64 {
     // SAFETY: it only asks.

@@ -24,7 +24,7 @@ pub(crate) mod vcpu;
 pub mod x86_64;
 
 pub use code_buffer::{BYTES_MIN as CODE_BUFFER_BYTES_MIN, host_bytes_min};
-pub(crate) use code_buffer::{address_bytes_min, memory_limit};
+pub(crate) use code_buffer::{MEMORY_LIMIT, address_bytes_min};
 pub use engine::{ENGINE_ID, Engine};
 pub(crate) use handle::BYTES_PER_TICK;
 pub use host::{host_lacks_for_v3, host_processor};

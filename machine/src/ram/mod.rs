@@ -24,7 +24,7 @@ use std::fs::File;
 use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 /// Unit in which memory is saved, digested and mapped.
 pub const PAGE_BYTES: usize = 4096;
@@ -37,6 +37,13 @@ const PAGEMAP_ENTRY_BYTES: usize = 8;
 const PAGEMAP_ENTRIES_MAX: usize = 8192;
 const PAGEMAP_PRESENT: u64 = 1 << 63;
 const PAGEMAP_SWAPPED: u64 = 1 << 62;
+
+/// Which pages this process has.
+pub(crate) static PAGEMAP: LazyLock<Option<File>> = LazyLock::new(|| File::open("/proc/self/pagemap").ok());
+
+pub(crate) static HUGE_PAGES_ON_REQUEST: LazyLock<bool> = LazyLock::new(|| {
+    std::fs::read_to_string("/sys/kernel/mm/transparent_hugepage/enabled").is_ok_and(|it| it.contains("[madvise]"))
+});
 
 /// Is the page all zero?
 pub fn is_zero(page: &[u8]) -> bool {
@@ -94,7 +101,7 @@ impl Ram {
         Ram {
             pages: Arc::new(Pages::new(length)),
             length,
-            pagemap: crate::host_files::PAGEMAP.as_ref(),
+            pagemap: PAGEMAP.as_ref(),
         }
     }
 
@@ -165,7 +172,7 @@ impl Ram {
     /// Some hosts give huge pages only on request, and a large heap is much slower without them. Other hosts are not asked,
     /// because a page fault could then wait for them to compact their memory.
     pub fn prefer_huge_pages(&self) {
-        if self.length >= HUGE_PAGES_FROM_BYTES && *crate::host_files::HUGE_PAGES_ON_REQUEST {
+        if self.length >= HUGE_PAGES_FROM_BYTES && *HUGE_PAGES_ON_REQUEST {
             // SAFETY: as below.
             unsafe { libc::madvise(self.as_ptr().cast(), self.length, libc::MADV_HUGEPAGE) };
         }

@@ -4,6 +4,22 @@
 use std::fs;
 use std::io;
 use std::os::fd::RawFd;
+use std::path::PathBuf;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+/// The process ids of this node's executors, but for those that it is ending.
+pub fn executors() -> MutexGuard<'static, Vec<u32>> {
+    static EXECUTORS: Mutex<Vec<u32>> = Mutex::new(Vec::new());
+    EXECUTORS.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// The file of this `name` in the directories that this process and its executors have in `/proc`.
+#[must_use]
+pub fn proc_files(name: &str) -> Vec<PathBuf> {
+    let ids = Vec::from_iter(executors().iter().map(u32::to_string));
+    let all = ["self".to_owned()].into_iter().chain(ids);
+    all.map(|id| format!("/proc/{id}/{name}").into()).collect()
+}
 
 /// Closes all but the standard streams, whatever has started the node. Call this before the process opens anything.
 ///

@@ -49,7 +49,9 @@ fn ask(connections: &[TcpStream], time: Duration) -> Vec<f64> {
             connection.read_exact(&mut answer).unwrap();
             assert_eq!(answer, ANSWER);
             times_ms.push(since.elapsed().as_secs_f64() * 1e3);
-            (Instant::now() < end).then(|| *since = send(connection, times_ms.len())).is_some()
+            (Instant::now() < end)
+                .then(|| *since = send(connection, times_ms.len()))
+                .is_some()
         });
     }
     times_ms

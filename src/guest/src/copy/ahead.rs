@@ -115,7 +115,8 @@ impl Ahead {
         self.finish(copy, begun, || true, || true).expect("it always goes on")
     }
 
-    /// Adds the blocks and the digest. After each write to the file, it asks whether it `goes_on`; while the digest is late, whether it `waits`.
+    /// Adds the blocks and the digest. After each write to the file, it asks whether it `goes_on`.
+    /// While the digest is late, it asks whether it `waits`.
     pub(super) fn finish(
         &mut self,
         copy: &LocalCopy,

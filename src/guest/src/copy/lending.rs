@@ -1,4 +1,4 @@
-//! A copy whose guest is in another process. That process only reads the file of blocks. The node writes it, and says which slots are whose.
+//! A copy whose guest is in another process. That process only reads the file of blocks. The node writes it, and lends its slots.
 
 #![allow(clippy::must_use_candidate)] // only our own crates use it
 

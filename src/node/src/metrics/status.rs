@@ -376,12 +376,14 @@ impl Collected {
 
 /// Memory that this process and its executor have of the host; 0 if that cannot be read.
 fn resident_bytes() -> u64 {
-    let files = Vec::from_iter(
-        crate::node::executor::processes()
+    let files = quorate_host::child::proc_files("status");
+    let part = |key| {
+        files
             .iter()
-            .map(|it| format!("{}/status", it.display())),
-    );
-    let part = |key| files.iter().filter_map(|file| kibibytes(file, key)).sum::<u64>() * 1024;
+            .filter_map(|file| kibibytes(file.to_str()?, key))
+            .sum::<u64>()
+            * 1024
+    };
     // The only shared memory is the engine's code, which is mapped twice.
     part("VmRSS:").saturating_sub(part("RssShmem:") / 2)
 }

@@ -35,7 +35,6 @@ use outer::{Handed, Meter, Orders, Relay};
 
 pub use inner::RunningGuest;
 pub(super) use messages::Compared;
-pub(crate) use outer::launch::processes;
 pub(super) use outer::{GuestProcess, InExecutor, Notice};
 #[doc(hidden)]
 pub use {inner::main, outer::launch::use_processes};

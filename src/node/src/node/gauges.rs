@@ -121,11 +121,8 @@ impl Threads {
             let mut numbers = text.split(' ').map_while(|number| number.parse().ok());
             Some((task.file_name(), [numbers.next()?, numbers.next()?]))
         };
-        let processes = super::executor::processes().into_iter();
-        let tasks = processes
-            .flat_map(|it| fs::read_dir(it.join("task")))
-            .flatten()
-            .flatten();
+        let processes = quorate_host::child::proc_files("task").into_iter();
+        let tasks = processes.flat_map(fs::read_dir).flatten().flatten();
         Threads {
             at: Instant::now(),
             times: tasks.filter_map(times).collect(),

@@ -12,14 +12,8 @@ pub(super) fn of_this_process() -> Option<Room> {
 
 /// The memory of this process and its executor that is not backed by a file.
 pub(super) fn resident_bytes() -> u64 {
-    let processes = crate::node::executor::processes();
-    let part = |name| {
-        processes
-            .iter()
-            .filter_map(|it| number(&it.join("status"), name))
-            .sum::<u64>()
-            << 10
-    };
+    let files = quorate_host::child::proc_files("status");
+    let part = |name| files.iter().filter_map(|file| number(file, name)).sum::<u64>() << 10;
     // The only shared memory is the engine's code, which is mapped twice.
     part("RssAnon:") + part("RssShmem:") / 2
 }

@@ -28,7 +28,7 @@ use super::comparing::{PAGE, Shadow};
 use super::link::{Link, Word, unexpected};
 use super::supervisor::Predecessor;
 use super::{Inherited, names_of};
-use crate::node::executor::{GuestProcess, InExecutor, processes};
+use crate::node::executor::{GuestProcess, InExecutor};
 use crate::node::scheduling::politely;
 use crate::node::start::TIMEOUT;
 use crate::node::{NodeError, tail};
@@ -326,8 +326,8 @@ const OOM_SCORE: &str = "oom_score_adj";
 
 /// Also for its executor; a later one inherits it.
 fn set_oom_score(score: &[u8]) {
-    for process in processes() {
-        let _ = std::fs::write(process.join(OOM_SCORE), score); // it is only advice
+    for file in quorate_host::child::proc_files(OOM_SCORE) {
+        let _ = std::fs::write(file, score); // it is only advice
     }
 }
 

@@ -6,16 +6,16 @@ use std::net::Shutdown;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
-use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::OnceLock;
 use std::sync::mpsc::{Sender, SyncSender, channel, sync_channel};
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use quorate_history::Text;
+use quorate_host::child::executors;
 use quorate_host::failure::Exit;
 use quorate_host::lifetime;
 use tracing::{error, info, warn};
@@ -33,10 +33,8 @@ const EXITS_WITHIN: Duration = Duration::from_secs(5);
 /// The kernel gives at most its `net.core.wmem_max`.
 const SOCKET_BYTES: usize = 1 << 20;
 
-/// The way to a thread with the node's first priority, which all that it starts inherits. `None`: executors are threads.
+/// The way to a thread with the node's first priority, which all that it starts inherits. Without it, executors are threads.
 static LAUNCHER: OnceLock<Sender<SyncSender<io::Result<Connection>>>> = OnceLock::new();
-/// The executors that are not being ended on purpose.
-static PROCESSES: Mutex<Vec<u32>> = Mutex::new(Vec::new());
 
 /// From now on, each guest of a node runs in a process `PROGRAM executor`, which must call [`main`](inner::main). Otherwise it runs on a
 /// thread, and shares its memory with the keys.
@@ -53,16 +51,6 @@ pub fn use_processes() -> io::Result<()> {
     thread::Builder::new().name("launcher".into()).spawn(launch)?;
     let _ = LAUNCHER.set(launcher); // there is one already
     Ok(())
-}
-
-/// The directories in `/proc` of this process and its executors.
-pub(crate) fn processes() -> Vec<PathBuf> {
-    let executors = Vec::from_iter(running().iter().map(|id| format!("/proc/{id}").into()));
-    ["/proc/self".into()].into_iter().chain(executors).collect()
-}
-
-fn running() -> MutexGuard<'static, Vec<u32>> {
-    PROCESSES.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// The node's ends of the sockets. Dropping this ends the executor, and waits until its memory is free.
@@ -106,7 +94,7 @@ impl Connection {
         let keep = move || {
             match spawn(sockets) {
                 Ok(child) => {
-                    running().push(child.id());
+                    executors().push(child.id());
                     drop(to.send(Ok(child.id())));
                     watch(child);
                 }
@@ -138,7 +126,7 @@ impl Connection {
     /// Ends the executor. Returns the guest of a thread.
     pub(super) fn close(&mut self) -> Option<RunningGuest> {
         if let Some(process) = self.process.take() {
-            running().retain(|id| *id != process);
+            executors().retain(|id| *id != process);
             let _ = kill(Pid::from_raw(process.cast_signed()), Signal::SIGKILL); // it is gone already
         }
         for socket in [&self.calls, self.news.socket()] {
@@ -203,7 +191,7 @@ fn watch(mut child: Child) {
         }
     }
     let status = child.wait();
-    if running().contains(&child.id()) {
+    if executors().contains(&child.id()) {
         let how = status.as_ref().map_or_else(ToString::to_string, ToString::to_string);
         end(
             status.map_or(Exit::Temporary as i32, exit_code),

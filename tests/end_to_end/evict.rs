@@ -53,7 +53,7 @@ fn flipped_memory_is_found(choose: impl Fn(&Lab) -> usize) {
     );
     lab.cluster.kill(victim);
     // What was wrong with it is known.
-    let diff = lab.prints(lab.sequencer(), &["digest", "diff", &name]);
+    let diff = lab.prints(victim, &["digest", "diff", &name]); // so large a state stays on its host
     eprintln!("{diff}");
     assert!(
         diff.contains("memory at 0x") && diff.contains("evicted for its vote"),

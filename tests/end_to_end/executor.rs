@@ -54,6 +54,30 @@ fn is_over(pid: u32) -> bool {
 }
 
 #[test]
+#[ignore = "make soak"]
+fn a_stopped_one_is_killed_and_holds_up_no_end() {
+    let Some(mut lab) = Lab::start(&Setup::on(StoreKind::Sqlite)) else {
+        return;
+    };
+    let (conversation, victim) = (lab.converse(), lab.sequencer());
+    let stop = |lab: &Lab| {
+        let executor = harness::executor::of(lab.cluster.pid(victim).unwrap());
+        kill(Pid::from_raw(executor.cast_signed()), Signal::SIGSTOP).unwrap();
+    };
+    stop(&lab);
+    assert_eq!(wait_for_end(&mut lab, victim).0, Some(137));
+    assert!(lab.log(victim).contains("a signal has stopped the executor"));
+    lab.cluster.kill(victim);
+    lab.cluster.start_node(victim).unwrap();
+    lab.cluster.wait_ready(TIMEOUT).unwrap();
+    stop(&lab);
+    lab.cluster.terminate(victim);
+    assert_eq!(wait_for_end(&mut lab, victim).0, Some(0));
+    assert_eq!(conversation.finish().broken, None);
+    assert_eq!(lab.quorate(0, &["executor"]).output().unwrap().status.code(), Some(64));
+}
+
+#[test]
 fn it_has_no_key_and_ends_with_its_node() {
     let setup = Setup {
         cluster_extra: OFTEN,

@@ -1,5 +1,6 @@
 //! `quorate run`.
 
+use std::os::unix::fs::FileTypeExt;
 use std::path::Path;
 
 use clap::Args;
@@ -31,6 +32,14 @@ pub(super) struct RunArgs {
 /// Runs the guest of the node that has started this process.
 pub(super) fn executor() -> Result<(), Failure> {
     logging::start_for_node();
+    let is_of_node = std::fs::metadata("/proc/self/fd/0").is_ok_and(|it| it.file_type().is_socket());
+    if !is_of_node {
+        return Err(Failure::new(
+            Exit::Usage,
+            "only a node starts an executor",
+            "use `quorate run`",
+        ));
+    }
     let failed = |error: std::io::Error| {
         Failure::io(
             &error,

@@ -206,7 +206,7 @@ fn disk(config: &Config, about: &str, space: Space) -> Finding {
         Finding::new(about, found, Verdict::Wrong, "free some disk space")
     } else if free < (space.reserve_bytes >> 20) + memory.min(CHANGING_MIB) {
         let found = format!(
-            "{found}; below {} MiB, this host gives earlier checkpoints up",
+            "{found}; when a checkpoint leaves less than {} MiB, this host gives earlier checkpoints up",
             space.reserve_bytes >> 20
         );
         Finding::new(

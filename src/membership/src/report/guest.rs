@@ -93,8 +93,8 @@ impl GuestTrouble {
                  with less; see /usr/share/doc/quorate/how-to/shortages.md"
             }
             GuestTrouble::Paused { .. } => {
-                "delete files in the file system of /var/lib/quorate there, or run `quorate snapshot delete`, and the guest goes on; \
-                 see /usr/share/doc/quorate/how-to/shortages.md"
+                "delete files in the file system of /var/lib/quorate there, or run `quorate snapshot delete`; the guest goes on when \
+                 one and a half floors are free, which is at most 768 MiB or 1,500 inodes; see /usr/share/doc/quorate/how-to/shortages.md"
             }
             GuestTrouble::Unknown => "run this command with the version that the nodes run",
         }

@@ -31,7 +31,7 @@ use crate::node::flows::Listed;
 use crate::node::scheduling::{Duty, ExecutorPriority};
 use crate::screen::{FrameCapture, Seats};
 use messages::Order;
-use outer::{Handed, Meter, Orders, Relay};
+use outer::{Handed, Meter, Orders, Relay, Standstill};
 
 pub use inner::RunningGuest;
 pub(super) use messages::Compared;
@@ -148,6 +148,7 @@ pub struct Executor {
     /// It returns the guest. `None`: it has.
     relay: Option<JoinHandle<GuestProcess>>,
     priority: ExecutorPriority,
+    standstill: Standstill,
     seats: Seats,
     /// Those of which the executor knows that they have a viewer.
     watched: AtomicU32,
@@ -195,6 +196,7 @@ impl Executor {
             orders,
             handed,
             priority: ExecutorPriority::of_process(process, relay.yields.clone(), mono_ns()),
+            standstill: Standstill::of(process),
             seats,
             watched: AtomicU32::new(0),
             under_way: VecDeque::new(),
@@ -252,6 +254,7 @@ impl Executor {
     pub(super) fn stop(&mut self) -> Option<GuestProcess> {
         let relay = self.relay.take()?;
         self.priority.end();
+        self.standstill.end();
         self.orders.order(Order::Leave);
         relay.join().ok()
     }
@@ -280,6 +283,7 @@ impl Executor {
     pub fn look(&mut self, sent: u64, leads: bool) {
         let oldest = self.under_way.front().map(|(_, received)| *received);
         self.priority.look(Duty { sent, leads, oldest }, mono_ns());
+        self.standstill.look(oldest, mono_ns());
     }
 
     /// Somebody may wait for the executor's current work.

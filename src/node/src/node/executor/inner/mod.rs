@@ -50,7 +50,7 @@ pub(super) struct Sockets {
 /// Be the executor of the node that has started this process. Its sockets are the standard input and output.
 ///
 /// # Errors
-/// No node has started it, or the host refuses something.
+/// The host refuses something.
 pub fn main() -> io::Result<()> {
     child::close_inherited()?;
     // A terminal or a service manager may signal all processes. The node needs its guest until it has ended.
@@ -60,7 +60,6 @@ pub fn main() -> io::Result<()> {
         calls: io::stdin().as_fd().try_clone_to_owned()?.into(),
         news: io::stdout().as_fd().try_clone_to_owned()?.into(),
     };
-    sockets.calls.peer_addr()?;
     nix::unistd::dup2_stdout(io::stderr())?;
     serve(sockets, None).map(std::mem::forget) // the kernel frees its memory sooner
 }

@@ -11,6 +11,7 @@ mod guest;
 pub(super) mod launch;
 mod orders;
 mod relay;
+mod standstill;
 #[cfg(test)]
 mod test;
 mod usage;
@@ -19,4 +20,5 @@ pub(in crate::node) use build::InExecutor;
 pub(in crate::node) use guest::{GuestProcess, Notice};
 pub(super) use orders::Orders;
 pub(super) use relay::{Handed, Relay};
+pub(super) use standstill::Standstill;
 pub(super) use usage::Meter;

@@ -83,17 +83,15 @@ impl Site {
 
     /// Until host a has heard of all nodes that they have so much `left`, but for what their earlier checkpoints hold.
     fn warns(&self, resource: Resource, left: u64) {
-        self.lab.wait(resource.name(), |_| self.has_heard(resource, left));
-    }
-
-    fn has_heard(&self, resource: Resource, left: u64) -> bool {
-        let said = self.lab.on("a", "quorate check --json; true");
-        let before = format!("{} (", resource.name());
-        let free = said
-            .split(&before)
-            .skip(1)
-            .filter_map(|rest| rest.split(' ').next()?.parse::<u64>().ok());
-        free.filter(|free| *free < left + 100).count() == self.lab.nodes.len()
+        self.lab.wait(resource.name(), |lab| {
+            let said = lab.on("a", "quorate check --json; true");
+            let before = format!("{} (", resource.name());
+            let free = said
+                .split(&before)
+                .skip(1)
+                .filter_map(|rest| rest.split(' ').next()?.parse::<u64>().ok());
+            free.filter(|free| *free < left + 100).count() == lab.nodes.len()
+        });
     }
 
     fn is_paused(&self, words: &str) {
@@ -247,14 +245,11 @@ fn a_large_guest_harms_no_sound_host() {
     assert!(!site.file("c", "door.evicted").exists());
 
     site.keep_only_the_newest_checkpoint();
+    // In this order, no checkpoint takes much of the new memory, which the snapshot would share.
+    site.leave(&HOSTS, Resource::Disk, FLOOR_MIB + 200);
+    site.warns(Resource::Disk, FLOOR_MIB + 200);
     site.press('m');
     site.has_answered();
-    // A draft that was under way does not fit any more, and gives back what it has written.
-    site.lab.wait("full disks", |lab| {
-        site.leave(&HOSTS, Resource::Disk, FLOOR_MIB + 200);
-        lab.on("a", "sleep 4");
-        site.has_heard(Resource::Disk, FLOOR_MIB + 200)
-    });
     site.lab.on(
         "a",
         "quorate snapshot create large --force 2>&1 | grep 'the guest is paused'",

@@ -166,6 +166,8 @@ pub(super) enum News {
     Ask(Ask),
     /// These slots are not needed any more.
     GivesBack(Vec<u32>),
+    /// Nor is this image. Its file may have been removed, and takes space while it is open.
+    DropsImage(u32),
     /// The next entry begins.
     Begins,
     /// Its bytes are the tail.

@@ -8,7 +8,7 @@ use quorate_guest::copy::lending::{Borrowed, Owner};
 use quorate_guest::state::NetworkConfig;
 
 use super::line::Line;
-use crate::node::executor::messages::Ask;
+use crate::node::executor::messages::{Ask, News};
 use crate::node::executor::supply::Supply;
 
 /// A read that continues the last one brings the image up to the next multiple of this. That is a cluster of qcow2, so it seldom touches
@@ -61,6 +61,12 @@ struct NodesImage {
     bytes: u64,
     /// Where the last answer began, and its bytes.
     ahead: Mutex<(u64, Vec<u8>)>,
+}
+
+impl Drop for NodesImage {
+    fn drop(&mut self) {
+        self.line.tell(&News::DropsImage(self.number), &[]);
+    }
 }
 
 impl Image for NodesImage {

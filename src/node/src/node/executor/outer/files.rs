@@ -1,5 +1,6 @@
 //! Serves the files of an executor's guest: it reads their images, and writes their blocks into the node's copy.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Write};
 use std::os::fd::AsFd;
@@ -19,8 +20,9 @@ use crate::node::executor::supply::Supply;
 
 #[derive(Default)]
 pub(super) struct Files {
-    /// With their digests. The guest may use each that it was ever given.
-    images: Vec<([u8; 32], Arc<dyn Image>)>,
+    /// Until the executor drops them.
+    pub images: BTreeMap<u32, Arc<dyn Image>>,
+    images_given: u32,
     /// `None`: the guest has files of its own.
     pub lending: Option<Arc<Lending>>,
     pub crashes: Option<File>,
@@ -28,21 +30,12 @@ pub(super) struct Files {
 }
 
 impl Files {
-    /// From now on, the executor can read the images of `definition`. They replace those with the same contents.
+    /// From now on, the executor can read the images of `definition`.
     pub(super) fn supply(&mut self, definition: &Definition, networks: &[NetworkConfig]) -> Supply {
-        let mut given = Vec::new();
         Supply::of(definition, networks, |disk: &Disk| {
-            let is_same = |(number, (digest, image)): &(usize, &([u8; 32], Arc<dyn Image>))| {
-                (*digest, image.bytes()) == (disk.digest, disk.image.bytes()) && !given.contains(number)
-            };
-            let known = self.images.iter().enumerate().find(is_same).map(|(number, _)| number);
-            let (number, image) = (
-                known.unwrap_or(self.images.len()),
-                (disk.digest, Arc::clone(&disk.image)),
-            );
-            self.images.splice(number..known.map_or(number, |it| it + 1), [image]);
-            given.push(number);
-            number as u32
+            self.images.insert(self.images_given, Arc::clone(&disk.image));
+            self.images_given += 1;
+            self.images_given - 1
         })
     }
 
@@ -51,11 +44,10 @@ impl Files {
     }
 
     pub(super) fn read_image(&mut self, mut to: &UnixStream, image: u32, offset: u64, bytes: u32) -> io::Result<()> {
-        let is_inside = |(_, image): &&(_, Arc<dyn Image>)| {
-            offset.checked_add(bytes.into()).is_some_and(|end| end <= image.bytes())
-        };
-        let image = self.images.get(image as usize).filter(is_inside);
-        let (_, image) = image
+        let is_inside =
+            |image: &&Arc<dyn Image>| offset.checked_add(bytes.into()).is_some_and(|end| end <= image.bytes());
+        let image = self.images.get(&image).filter(is_inside);
+        let image = image
             .filter(|_| bytes as usize <= READ_BYTES_MAX)
             .ok_or_else(|| invalid("a read outside of its images"))?;
         self.buffer.clear();

@@ -331,6 +331,7 @@ impl GuestProcess {
         loop {
             match self.connection.news.next()? {
                 News::Ask(ask) => self.answer(ask)?,
+                News::DropsImage(image) => drop(self.files.images.remove(&image)),
                 News::GivesBack(slots) => {
                     let mut loans = self.files.lending()?.loans();
                     slots.into_iter().for_each(|slot| loans.take_back(slot));

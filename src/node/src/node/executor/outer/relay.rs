@@ -163,7 +163,9 @@ impl Relay {
             }
             News::Port(nic, news) => self.follow_port(nic, news),
             News::Picture(seat, rows) => self.show(seat, rows)?,
-            News::Reply | News::Ask(_) | News::GivesBack(_) | News::Blocks(_) => return Err(unasked()),
+            News::Reply | News::Ask(_) | News::GivesBack(_) | News::DropsImage(_) | News::Blocks(_) => {
+                return Err(unasked());
+            }
         }
         Ok(())
     }

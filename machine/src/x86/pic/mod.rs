@@ -268,14 +268,15 @@ impl Pic {
 
     /// Whether it can have come about.
     pub fn is_sound(&self) -> bool {
+        // The cascade counts from this line.
+        if self.chips.iter().any(|chip| chip.first >= 8) {
+            return false;
+        }
         let mut settled = self.clone();
         settled.cascade();
         let chips = self.chips.iter().zip(EDGE_ONLY);
         let sound = |(chip, edge_only): (&Chip, u8)| {
-            chip.first < 8
-                && chip.vector & 7 == 0
-                && chip.levels & edge_only == 0
-                && (chip.requested ^ chip.lines) & chip.levels == 0
+            chip.vector & 7 == 0 && chip.levels & edge_only == 0 && (chip.requested ^ chip.lines) & chip.levels == 0
         };
         settled == *self && chips.into_iter().all(sound)
     }

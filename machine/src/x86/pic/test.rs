@@ -104,3 +104,11 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_saved_priority_beyond_the_lines_is_refused() {
+    let mut pic = Pic::default();
+    assert!(pic.is_sound());
+    pic.chips[1].first = u8::MAX;
+    assert!(!pic.is_sound());
+}

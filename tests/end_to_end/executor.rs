@@ -9,6 +9,7 @@ use nix::unistd::Pid;
 
 use crate::checkpoints::OFTEN;
 use crate::evict::wait_for_end;
+use crate::upgrade::has_ended;
 
 /// Whether the memory that the process can write has each of the `secrets`.
 fn has(pid: u32, secrets: &[Vec<u8>]) -> Vec<bool> {
@@ -47,10 +48,6 @@ fn descriptors(pid: u32) -> Vec<String> {
     all.sort();
     all.dedup();
     all
-}
-
-fn is_over(pid: u32) -> bool {
-    fs::read_to_string(format!("/proc/{pid}/status")).map_or(true, |it| it.contains("State:\tZ"))
 }
 
 #[test]
@@ -126,6 +123,6 @@ fn it_has_no_key_and_ends_with_its_node() {
     let executor = harness::executor::of(lab.cluster.pid(victim).unwrap());
     kill(Pid::from_raw(executor.cast_signed()), Signal::SIGSTOP).unwrap(); // it does not see its sockets close
     lab.cluster.kill(victim);
-    lab.wait("the executor's end", || is_over(executor));
+    lab.wait("the executor's end", || has_ended(executor));
     assert_eq!(conversation.finish().broken, None);
 }

@@ -69,7 +69,7 @@ fn survived(lab: &Lab, conversation: Conversation) {
 }
 
 /// Its first thread is a zombie before the others have ended, and only then can its parent get the exit code.
-fn has_ended(pid: u32) -> bool {
+pub fn has_ended(pid: u32) -> bool {
     let is_over = |status: String| status.contains("(zombie)") && status.contains("\nThreads:\t1\n");
     fs::read_to_string(format!("/proc/{pid}/status")).map_or(true, is_over)
 }

@@ -44,7 +44,7 @@ pub(super) fn executor() -> Result<(), Failure> {
         Failure::io(
             &error,
             format!("run a node's guest: {error}"),
-            "only `quorate run` starts this",
+            "its node's log has more",
         )
     };
     node::executor::main().map_err(failed)

@@ -17,6 +17,17 @@ const SERIAL_BYTES_MAX: usize = 1 << 20;
 /// Frames that wait for a checkpoint, each way; older ones are dropped.
 const FRAMES_MAX: usize = 64;
 
+/// A block's name in a store.
+#[doc(hidden)]
+#[must_use]
+pub fn place(space: Space, number: u64, hash: [u8; 32]) -> Place {
+    Place {
+        space: space_number(space),
+        number: number.cast_signed(),
+        hash,
+    }
+}
+
 /// Output that waits for the next checkpoint, on every node.
 #[derive(Debug, Default)]
 pub struct Record {
@@ -132,11 +143,7 @@ impl Draft {
             places, contents, lent, ..
         } = self;
         for block in blocks {
-            let place = Place {
-                space: space_number(block.space),
-                number: i64::try_from(block.number).expect("an address in units of blocks"),
-                hash: block.hash,
-            };
+            let place = place(block.space, block.number, block.hash);
             match block.contents {
                 Some(Contents::Scratch(slot)) => lent.push((place, slot.lend())),
                 Some(Contents::Memory(bytes)) => {

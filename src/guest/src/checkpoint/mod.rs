@@ -27,7 +27,7 @@ mod write;
 
 #[doc(hidden)]
 pub use built::Built;
-pub use draft::{Draft, Filled, Record};
+pub use draft::{Draft, Filled, Record, place};
 pub use load::{LoadError, Loaded};
 pub(crate) use quorate_store::copies::index::has_contents;
 pub(crate) use quorate_store::transfer::ZSTD_LEVEL;

@@ -8,11 +8,11 @@ use std::sync::Arc;
 use machine::disk::{BLOCK_BYTES, Hold, Lent, Slot};
 use machine::state::parts::{FrozenDisks, FrozenMemory, FrozenPage, Mark, Space};
 use quorate_protocol::log::{Entry, Index, Row, StateDigest};
-use quorate_store::{Place, space_number};
+use quorate_store::Place;
 use tracing::debug;
 
 use super::{Flaw, LocalCopy, PagesInFile, Taken};
-use crate::checkpoint::{Draft, Record};
+use crate::checkpoint::{self, Draft, Record};
 use crate::state::Guest;
 
 /// 4 MiB. So much is also written at a time.
@@ -220,11 +220,7 @@ fn add_memory(draft: &mut Draft, copied: Vec<(Place, Box<[u8]>)>, written: &Page
 }
 
 fn place(number: i64, hash: [u8; 32]) -> Place {
-    Place {
-        space: space_number(Space::Memory),
-        number,
-        hash,
-    }
+    checkpoint::place(Space::Memory, number.cast_unsigned(), hash)
 }
 
 /// Returns their slots; `None`: they do not fit. So many bytes were free when the draft began.

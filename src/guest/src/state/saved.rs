@@ -221,7 +221,7 @@ impl Guest {
         Guest::check(&fitted.definition, &fitted.networks, None)
     }
 
-    /// The same for the guest of a `description`.
+    /// The same for the guest of a `description`. Returns what [`Guest::position_in`] does.
     ///
     /// # Errors
     /// Those of [`GuestAssembly::new`] that need no machine.
@@ -230,8 +230,11 @@ impl Guest {
         definition: &Definition,
         networks: &[NetworkConfig],
         description: &[u8],
-    ) -> Result<(), GuestError> {
-        Fitted::new(definition, networks, read(description)?.device_configs).map(drop)
+    ) -> Result<(Index, [u8; 32], ClusterState), GuestError> {
+        let read = read(description)?;
+        Fitted::new(definition, networks, read.device_configs)?;
+        let described = read.description;
+        Ok((described.applied, described.chain, described.rest.cluster_state))
     }
 
     /// Reads the disks and cards of its machine from such a description.

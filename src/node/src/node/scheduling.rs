@@ -56,8 +56,16 @@ pub(super) fn politely<T: Send>(work: impl FnOnce() -> T + Send) -> io::Result<T
     })
 }
 
-/// The first three fields of an [`ExecutorPriority`].
-type Threads = (Option<JoinHandle<()>>, Vec<JoinHandle<()>>, Option<u32>);
+/// What an [`ExecutorPriority`] schedules.
+#[derive(Debug)]
+enum Scheduled {
+    /// A thread, and those that do parts of its work: they wait for each other, so all are scheduled alike. A handle is kept as long as
+    /// its number is used, because until then the number names no other thread.
+    Threads(JoinHandle<()>, Vec<JoinHandle<()>>),
+    /// The threads that run a guest in this child.
+    Process(u32),
+    Nothing,
+}
 
 /// Whether a thread lets others go first, for the thread itself to see.
 #[derive(Debug, Clone, Default)]
@@ -86,12 +94,7 @@ pub struct Duty {
 /// A thread that lets others go first as long as nobody waits for it.
 #[derive(Debug)]
 pub struct ExecutorPriority {
-    /// The handle is kept as long as its number is used: until then the number names no other thread.
-    thread: Option<JoinHandle<()>>,
-    /// Threads that do parts of its work. They and it wait for each other, so all are scheduled alike.
-    helpers: Vec<JoinHandle<()>>,
-    /// Instead of those, the threads that run a guest in this child.
-    process: Option<u32>,
+    scheduled: Scheduled,
     /// The node has sent nothing lately, and is not the sequencer.
     is_silent: bool,
     /// How it is scheduled when it does not yield; `None`: it has to stay as it is.
@@ -111,32 +114,31 @@ impl ExecutorPriority {
     /// shows the current state.
     #[must_use]
     pub fn new(thread: JoinHandle<()>, helpers: Vec<JoinHandle<()>>, yields: Yields, now: u64) -> ExecutorPriority {
-        ExecutorPriority::of((Some(thread), helpers, None), yields, now)
+        ExecutorPriority::of(Scheduled::Threads(thread, helpers), yields, now)
     }
 
     /// The same for the executor in this `process`, if it has one of its own.
     pub(super) fn of_process(process: Option<u32>, yields: Yields, now: u64) -> ExecutorPriority {
-        ExecutorPriority::of((None, Vec::new(), process), yields, now)
+        ExecutorPriority::of(process.map_or(Scheduled::Nothing, Scheduled::Process), yields, now)
     }
 
-    fn of((thread, helpers, process): Threads, yields: Yields, now: u64) -> ExecutorPriority {
+    fn of(scheduled: Scheduled, yields: Yields, now: u64) -> ExecutorPriority {
         // Tried, not asked for: in a container the capability may be there and mean nothing, and a thread that cannot be
         // stopped from yielding starves.
         let may = getpriority_process(None)
             .and_then(|own| setpriority_process(None, LEAST_NICE).and_then(|()| setpriority_process(None, own)));
-        let may = may.ok().filter(|()| thread.is_some() || process.is_some());
-        let scheduled = thread
-            .as_ref()
-            .map_or_else(thread_native_id, JoinHandleExt::as_pthread_t);
-        let policy = thread_schedule_policy_param(scheduled).map(|(policy, _)| policy);
+        let may = may.ok().filter(|()| !matches!(scheduled, Scheduled::Nothing));
+        let thread = match &scheduled {
+            Scheduled::Threads(thread, _) => thread.as_pthread_t(),
+            Scheduled::Process(_) | Scheduled::Nothing => thread_native_id(),
+        };
+        let policy = thread_schedule_policy_param(thread).map(|(policy, _)| policy);
         let usual = match policy {
             Ok(ThreadSchedulePolicy::Normal(policy)) if may.is_some() && policy != Policy::Idle => Some(policy),
             _ => None, // it may not, or whoever started the node chose another scheduler for it
         };
         let mut priority = ExecutorPriority {
-            thread,
-            helpers,
-            process,
+            scheduled,
             is_silent: false,
             usual,
             yields,
@@ -176,8 +178,11 @@ impl ExecutorPriority {
     /// Wait until the thread has ended, and return its helpers. A panic in it was reported by the panic hook already.
     pub fn join(mut self) -> Vec<JoinHandle<()>> {
         self.end();
-        let _ = self.thread.map(JoinHandle::join);
-        self.helpers
+        let Scheduled::Threads(thread, helpers) = self.scheduled else {
+            return Vec::new();
+        };
+        let _ = thread.join();
+        helpers
     }
 
     /// It never yields again.
@@ -197,9 +202,15 @@ impl ExecutorPriority {
         let set = |thread: &JoinHandle<()>| {
             set_thread_priority_and_policy(thread.as_pthread_t(), ThreadPriority::Max, policy)
         };
-        let of_threads = self.thread.iter().chain(&self.helpers).try_for_each(set);
-        let of_process = self.process.map_or(Ok(()), |process| set_process(process, yields));
-        match of_threads.map_err(io::Error::other).and(of_process) {
+        let changed = match &self.scheduled {
+            Scheduled::Threads(thread, helpers) => std::iter::once(thread)
+                .chain(helpers)
+                .try_for_each(set)
+                .map_err(io::Error::other),
+            Scheduled::Process(process) => set_process(*process, yields),
+            Scheduled::Nothing => Ok(()),
+        };
+        match changed {
             Ok(()) => self.yields.0.store(yields, Ordering::Relaxed),
             Err(error) => tracing::debug!(%error, yields, "cannot change the executor's scheduling"),
         }
@@ -233,8 +244,11 @@ mod tests {
     }
 
     fn is_idle(priority: &ExecutorPriority) -> bool {
-        let (policy, _) = thread_schedule_policy_param(priority.thread.as_ref().unwrap().as_pthread_t()).unwrap();
-        let (of_helper, _) = thread_schedule_policy_param(priority.helpers[0].as_pthread_t()).unwrap();
+        let Scheduled::Threads(thread, helpers) = &priority.scheduled else {
+            unreachable!()
+        };
+        let (policy, _) = thread_schedule_policy_param(thread.as_pthread_t()).unwrap();
+        let (of_helper, _) = thread_schedule_policy_param(helpers[0].as_pthread_t()).unwrap();
         assert_eq!(of_helper, policy);
         policy == ThreadSchedulePolicy::Normal(Policy::Idle)
     }
@@ -288,7 +302,10 @@ mod tests {
     fn an_ended_thread_is_harmless() {
         let (mut priority, end) = priority(0);
         drop(end);
-        while !priority.thread.as_ref().unwrap().is_finished() {
+        let Scheduled::Threads(thread, _) = &priority.scheduled else {
+            unreachable!()
+        };
+        while !thread.is_finished() {
             std::thread::yield_now();
         }
         priority.hurry(1);

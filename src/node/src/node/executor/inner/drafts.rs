@@ -9,10 +9,9 @@ use std::time::Duration;
 
 use machine::disk::{Contents, Slots};
 use machine::state::parts::{self, FrozenDisks, FrozenMemory, Mark, Space};
-use quorate_guest::checkpoint::{Draft, Record};
+use quorate_guest::checkpoint::{Draft, Record, place};
 use quorate_guest::state::{Guest, LateDigest};
 use quorate_protocol::log::Index;
-use quorate_store::{Place, space_number};
 
 use super::PANIC_EXIT;
 use super::line::Line;
@@ -101,14 +100,6 @@ fn outline(guest: &Guest, base: Option<Index>, record: &mut Record) -> (Box<Outl
         frames: readable.frames,
     };
     (Box::new(outline), description)
-}
-
-fn place(space: Space, number: u64, hash: [u8; 32]) -> Place {
-    Place {
-        space: space_number(space),
-        number: number.cast_signed(),
-        hash,
-    }
 }
 
 /// The last one is empty.

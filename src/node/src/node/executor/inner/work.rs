@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 
 use machine::disk::Overlay;
@@ -56,9 +57,9 @@ pub(super) fn run(run: Run, warm: &mut RunningGuest, orders: &mut Frames, line: 
     work.ports.follow(&work.warm.guest, line);
     loop {
         line.flush();
-        match work.next(orders)? {
-            Order::Leave => break,
-            order => work.obey(order),
+        let order = work.next(orders)?;
+        if work.obey(order).is_break() {
+            break;
         }
     }
     line.reply(&());
@@ -105,7 +106,7 @@ impl Work<'_> {
         }
     }
 
-    fn obey(&mut self, order: Order) {
+    fn obey(&mut self, order: Order) -> ControlFlow<()> {
         let line = self.line;
         match order {
             Order::Apply {
@@ -115,6 +116,7 @@ impl Work<'_> {
             } => {
                 let ran = self.apply(&entry, received, is_silent);
                 self.ports.follow(&self.warm.guest, line);
+                line.tell_given_back();
                 line.tell(&News::Ran(Box::new(ran)), &[]);
                 line.flush();
                 self.answer_digests();
@@ -140,8 +142,9 @@ impl Work<'_> {
                 self.answer_digests();
             }
             Order::Announce => ports::announce(&self.warm.guest, line),
-            Order::Leave => {}
+            Order::Leave => return ControlFlow::Break(()),
         }
+        ControlFlow::Continue(())
     }
 
     fn apply(&mut self, entry: &Entry, received: u64, is_silent: bool) -> Ran {

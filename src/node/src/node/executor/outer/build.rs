@@ -6,13 +6,13 @@ use machine::State;
 use machine::disk::{BLOCK_BYTES, Slot};
 use machine::state::parts::Space;
 use machine::whole::Definition;
+use quorate_guest::checkpoint::place;
 use quorate_guest::copy::LocalCopy;
 use quorate_guest::copy::builder::{Assembling, Builder, Plan};
 use quorate_guest::copy::lending::Lending;
 use quorate_guest::state::{Guest, GuestError, NetworkConfig};
 use quorate_protocol::log::Entry;
 use quorate_protocol::replica::cluster_state::ClusterState;
-use quorate_store::{Place, space_number};
 
 use super::guest::{Agreed, GuestProcess};
 use super::launch::Connection;
@@ -70,8 +70,7 @@ impl Builder for InExecutor {
     type Guest = GuestProcess;
 
     fn begin(&self, copy: &Arc<LocalCopy>, plan: Plan<'_>) -> Result<impl Assembling<GuestProcess>, GuestError> {
-        Guest::check_described(plan.definition, plan.networks, plan.description)?;
-        let (applied, chain, cluster_state) = Guest::position_in(plan.description)?;
+        let (applied, chain, cluster_state) = Guest::check_described(plan.definition, plan.networks, plan.description)?;
         let origin = Origin::Description {
             is_of_any_version: plan.is_of_any_version,
         };
@@ -122,16 +121,14 @@ impl Assembling<GuestProcess> for Assembly {
     }
 
     fn put(&mut self, space: Space, number: u64, contents: Option<&[u8; BLOCK_BYTES]>) -> Result<(), GuestError> {
-        let (space, number, hash) = (space_number(space), number.cast_signed(), [0; 32]);
         self.batch
-            .add(Place { space, number, hash }, contents.map(|it| &it[..]));
+            .add(place(space, number, [0; 32]), contents.map(|it| &it[..]));
         self.send_if_full()
     }
 
     fn adopt(&mut self, disk: u8, number: u64, hash: [u8; 32], slot: Slot) -> Result<(), GuestError> {
-        let (space, number) = (disk.into(), number.cast_signed());
         let lent = self.guest.lending().lend(slot);
-        self.batch.add_slot(Place { space, number, hash }, lent);
+        self.batch.add_slot(place(Space::Disk(disk), number, hash), lent);
         self.send_if_full()
     }
 

@@ -135,13 +135,17 @@ impl Connection {
         self.thread.take()?.join().ok()?
     }
 
-    /// The executor is gone, or has said something impossible.
+    /// The executor is gone or has said something impossible, or this host cannot serve it.
     pub(super) fn lost(&self, error: &io::Error) -> ! {
         assert!(self.process.is_some(), "the executor's thread has failed: {error}");
-        if error.kind() != io::ErrorKind::InvalidData {
-            thread::sleep(EXITS_WITHIN); // its watcher says why, and ends this process
+        if error.kind() == io::ErrorKind::InvalidData {
+            misbehaves(error);
         }
-        misbehaves(error)
+        thread::sleep(EXITS_WITHIN); // if the executor has ended, its watcher says why and ends this process
+        end(
+            Exit::Temporary as i32,
+            &format!("this node cannot work with its executor: {error}"),
+        )
     }
 }
 

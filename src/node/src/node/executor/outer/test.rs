@@ -1,19 +1,25 @@
-//! What a node makes of an executor that lies.
+//! What a node makes of an executor, and of one that lies.
 
 use std::os::unix::net::UnixStream;
+use std::path::Path;
+use std::sync::Arc;
 
-use machine::disk::Disk;
-use quorate_guest::checkpoint::{Draft, Record};
+use machine::disk::{Contents, Disk};
+use quorate_guest::checkpoint::{Built, Draft, Record};
+use quorate_guest::copy::Directory;
+use quorate_guest::copy::LocalCopy;
+use quorate_guest::copy::builder::{Assembling, Builder, Plan};
 use quorate_guest::state::{Guest, NetworkConfig};
-use quorate_protocol::log::{NodeId, Payload};
+use quorate_protocol::log::{Index, NodeId, Payload};
 use quorate_protocol::replica::cluster_state::ClusterState;
 use quorate_store::Place;
 
+use super::build::InExecutor;
 use super::files::Files;
-use super::guest::Agreed;
+use super::guest::{Agreed, GuestProcess};
 use crate::node::executor::frames::Frames;
 use crate::node::executor::messages::{Block, Held, Outline};
-use crate::node::executor::test::story::{Story, definition};
+use crate::node::executor::test::story::{Story, definition, typed};
 
 #[test]
 fn a_description_needs_the_logs_state_of_the_cluster() {
@@ -69,4 +75,53 @@ fn blocks_must_have_what_they_claim() {
     assert!(!add((0, 1), Held::Nowhere, 0) && !add((0, 0), Held::InTail, 4096));
     assert!(!add((0, 1), Held::InTail, 4095) && !add((999, 1), Held::InTail, 4096));
     assert!(!add((0, 1), Held::InSlot { number: 0, sum: 0 }, 0));
+}
+
+/// An executor that has been given the state of `guest`.
+fn restored(guest: &mut Guest, root: &Path) -> GuestProcess {
+    let (directory, digest) = (Directory::of(root, "door"), guest.current_digest());
+    directory.begin(&Story::new().last).unwrap();
+    let plan = Plan {
+        definition: &definition(),
+        networks: &[NetworkConfig::L2],
+        description: &guest.describe(),
+        is_of_any_version: false,
+    };
+    let (builder, copy) = (InExecutor { is_polite: false }, LocalCopy::empty(&directory).unwrap());
+    let mut assembly = builder.begin(&copy, plan).unwrap();
+    for block in guest.changed_since(None) {
+        let contents = block.contents.map(Contents::bytes);
+        assembly.put(block.space, block.number, contents.as_deref()).unwrap();
+    }
+    let mut executor = assembly.finish().unwrap();
+    assert_eq!(executor.current_digest(), digest);
+    executor
+}
+
+#[test]
+fn an_executor_computes_the_same_from_each_cut() {
+    let mut story = Story::new();
+    let mut guest = Guest::new(&definition(), &[NetworkConfig::L2], None, &story.last).unwrap();
+    let entries = ["one", "two", "three"].map(|text| story.entry(vec![(0, typed(text))]));
+    let mut digests = Vec::new();
+    for (cut, entry) in entries.iter().enumerate() {
+        for _ in 0..2 {
+            let root = tempfile::tempdir().unwrap();
+            let mut executor = restored(&mut guest, root.path());
+            executor.try_entries(entries[cut..].to_vec(), Index(0));
+            digests.push(executor.current_digest());
+        }
+        guest.apply(entry);
+    }
+    assert_eq!(digests, [guest.current_digest(); 6]);
+}
+
+#[test]
+fn an_image_that_the_guest_does_not_take_is_closed() {
+    let mut guest = Guest::new(&definition(), &[NetworkConfig::L2], None, &Story::new().last).unwrap();
+    let (root, mut other) = (tempfile::tempdir().unwrap(), definition());
+    let mut executor = restored(&mut guest, root.path());
+    other.disks = vec![Disk::from_bytes(vec![7; 1024], false)];
+    executor.resupply(&other, &[NetworkConfig::L2]).unwrap();
+    assert_eq!(Arc::strong_count(&other.disks[0].image), 1);
 }

@@ -180,7 +180,7 @@ impl Machine {
             disturbance: None,
             revision: Revision::First,
         };
-        machine.set_revision(Revision::Second);
+        machine.set_revision(Revision::Third);
         machine.start();
         machine.cpu.rest();
         Ok(machine)

@@ -1,4 +1,4 @@
-//! The revision of a PC's processor. Both compute the same results, but count them differently, so all nodes must have the same one.
+//! The revision of a PC's processor. All compute the same results, but count them differently, so all nodes must have the same one.
 
 /// What a PC's processor counts, and when it reads its page tables. Other boards have only the first.
 #[doc(hidden)]
@@ -10,4 +10,6 @@ pub enum Revision {
     /// The TLB has a second level, ticks follow the host's time, and a page fault does not block a vCPU (the patches `x86-second-tlb`,
     /// `x86-even-costs` and `x86-faults-in-phases`).
     Second = 2,
+    /// Translations outlast a switch of address spaces (the patch `x86-spaces`).
+    Third = 3,
 }

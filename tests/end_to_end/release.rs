@@ -160,6 +160,14 @@ fn the_default_installation_of_the_latest_release_is_upgraded_under_a_connection
     };
     let client = directory_client(&lab.guest(389).ip().to_string());
     upgrade_and_restart_hosts(&mut lab, |lab| goes_on(lab, &client, 20));
+    assert!(lab.prints(0, &["guest", "apply"]).contains("revision"));
+    goes_on(&lab, &client, 20);
+    lab.fails(0, &["upgrade", LATEST.version], 65, "revision 3 of the processor");
+    lab.wait_for_checkpoint();
+    lab.power_off(1);
+    lab.power_on(1);
+    lab.cluster.wait_ready(TIMEOUT).unwrap();
+    lab.assert_digests_equal();
     let (acknowledged, found) = ended_well(&client.finish());
     assert_eq!(found, Some(acknowledged), "every acknowledged write is there");
 }
@@ -254,7 +262,7 @@ fn a_machine_of_0_2_gets_ports_only_when_the_operator_says_so() {
                 lab.prints(0, &["config", "apply", &lab.with_checkpoint_key("sql_blocks", true)]);
             }
             lab.wait("the machine to be as it was", || has_ports() == Some(false));
-            assert!(lab.apply().contains("with ports, a PC gets the faster revision 2"));
+            assert!(lab.apply().contains("with ports, this machine cannot go back"));
             lab.wait("the ports", || has_ports() == Some(true));
             for how in ["--try", "--allow-divergence"] {
                 lab.fails(

@@ -60,10 +60,12 @@ const STATE_VERSION_SNAPSHOTS: u32 = 6;
 const STATE_VERSION_ADDED: u32 = 5;
 /// That of one without added devices, too.
 const STATE_VERSION_PLAIN: u32 = 4;
-/// That of any machine whose disks have had lost sectors.
+/// That of a machine whose disks have had lost sectors.
 const STATE_VERSION_LOST: u32 = 9;
+/// That of a PC with the third revision.
+const STATE_VERSION_THIRD: u32 = 10;
 /// The versions that are read.
-const STATE_VERSIONS: std::ops::RangeInclusive<u32> = 4..=STATE_VERSION_LOST;
+const STATE_VERSIONS: std::ops::RangeInclusive<u32> = 4..=STATE_VERSION_THIRD;
 const HEADER_BYTES: usize = 92;
 const PAGE_RECORD_BYTES: usize = 8 + PAGE_BYTES;
 /// Begins what a machine's digest is made from, so that no other hash of ours is over the same bytes.
@@ -378,6 +380,7 @@ impl Machine {
 
     fn state_version(&self) -> u32 {
         match (self.added(), &self.snapshots.listed) {
+            _ if self.revision == Revision::Third => STATE_VERSION_THIRD,
             _ if self.save_patterns().is_some() => STATE_VERSION_LOST,
             _ if self.revision != Revision::First || self.defined.definition.is_version_3() => STATE_VERSION,
             _ if self.options.pc.is_some() => STATE_VERSION_CHIPSET,
@@ -568,6 +571,7 @@ fn read_description(bytes: &[u8]) -> Result<Description, StateError> {
     let revision = match rest {
         [] if !added.is_empty() || snapshots.is_some() => Revision::First,
         [number] if *number == Revision::Second as u8 => Revision::Second,
+        [number] if *number == Revision::Third as u8 => Revision::Third,
         _ => return Err(further()),
     };
     Ok(Description {

@@ -74,6 +74,13 @@ pub fn is_before_0_4(name: &str) -> bool {
     is_before_0_3(name) || name.starts_with("0.3.")
 }
 
+/// The same for release 0.5.0.
+#[doc(hidden)]
+#[must_use]
+pub fn is_before_0_5(name: &str) -> bool {
+    is_before_0_4(name) || name.starts_with("0.4.")
+}
+
 /// Where the program of [`is_former`] belongs.
 #[must_use]
 pub fn former_program() -> PathBuf {

@@ -6,6 +6,8 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use machine::Revision;
+use quorate_host::build;
 use quorate_membership::budget::Work;
 use quorate_node::admin::{AdminError, Client, Process, ProposalStatus, UpgradeStatus};
 use quorate_protocol::log::{Act, Finding, Step, Version};
@@ -31,19 +33,23 @@ fn status(socket: &Path) -> Result<UpgradeStatus, AdminError> {
 }
 
 impl Upgrade {
-    /// A shadow run from a checkpoint before the ports would find only a divergence, which the operator may accept.
+    /// A shadow run from a checkpoint before a change that its version cannot read would find only a divergence, which the operator may
+    /// accept.
     pub fn check_way_back(&self) -> Result<(), Failure> {
-        if !quorate_host::build::is_before_0_3(self.version.as_str()) {
+        if !build::is_before_0_5(self.version.as_str()) {
             return Ok(());
         }
-        if crate::running::device_config(&self.socket)?.is_some_and(|it| it.has_ports()) {
-            return Err(Failure::new(
-                Exit::Data,
-                format!("this machine has ports, which version {} cannot read", self.version),
-                "stay on this version, or restore a backup from before `quorate guest apply`",
-            ));
-        }
-        Ok(())
+        let unknown = match crate::running::device_config(&self.socket)? {
+            Some(it) if it.has_ports() && build::is_before_0_3(self.version.as_str()) => "ports",
+            Some(it) if it.revision() == Revision::Third => "revision 3 of the processor",
+            Some(it) if it.is_extended() => "settings for the guest's supervision",
+            _ => return Ok(()),
+        };
+        Err(Failure::new(
+            Exit::Data,
+            format!("this machine has {unknown}, which version {} cannot read", self.version),
+            "stay on this version, or restore a backup from before `quorate guest apply`",
+        ))
     }
 
     fn order(&self, order: Step) -> Result<(), Failure> {

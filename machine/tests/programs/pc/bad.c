@@ -327,6 +327,31 @@ static void has_new_tables(void)
         (void)*(volatile u64 *)MANY;
     }
 }
+// Each of so many spaces fills its first level in ring 3. Then they take turns, and with `revokes` each turn has a new page table.
+__asm__("back_in_ring_0: jmp *%rcx");
+extern char back_in_ring_0[];
+static void has_many_spaces(u64 count, int revokes)
+{
+    volatile u64 (*roots)[512] = (void *)(FREE + 0x200000), (*tables)[512] = roots + count;
+
+    WRITE_MSR(0xc0000081, 0x0023000800000000);
+    WRITE_MSR(0xc0000082, back_in_ring_0);
+    for (u64 turn = 0;; turn++) {
+        roots[turn % count][0] = 0x2027;
+        WRITE(cr3, roots[turn % count]);
+        if (turn < count) {
+            __asm__ volatile("lea 1f(%%rip), %%rcx\n mov $2, %%r11d\n sysretq\n 1:" : : : "rcx", "r11", "memory");
+            for (u64 page = 0; page < 8192 && count < 8; page++) *(volatile u64 *)(0x2000000 + page * 4096) = 0;
+            __asm__ volatile("syscall" : : : "rcx", "r11", "memory");
+        }
+        if (revokes) {
+            for (u32 store = 0; store < 70; store++) tables[turn % 64][0] = 0x2027;
+            WRITE(cr3, tables[turn % 64]);
+            (void)*(volatile u64 *)FREE;
+            tables[turn % 64][0] = 0x2067;
+        }
+    }
+}
 // Stores that are not aligned, to a page that had code until now.
 static void stores_to_old_code(void)
 {
@@ -496,6 +521,8 @@ int main(void)
     GUEST("stores to a page table", stores_to_a_table())
     GUEST("clears accessed bits", clears_accessed_bits())
     GUEST("has new page tables", has_new_tables())
+    GUEST("has very many address spaces", has_many_spaces(1000, 0))
+    GUEST("has full spaces and new page tables", has_many_spaces(4, 1))
     GUEST("fills a page table", fills((u8 *)0x2040))
     GUEST("has two pages in one TLB entry", OFTEN("incl (%0)\n incl 32 << 20(%0)", FREE))
     GUEST("loads vectors over a page end", OFTEN("movups (%0), %%xmm0", FREE - 8))

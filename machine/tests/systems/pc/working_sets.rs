@@ -50,7 +50,7 @@ fn is_the_same_on_all_hosts(seed: u64, revision: Revision) -> Option<String> {
 
 #[test]
 fn a_guest_that_invalidates_finds_each_page_where_it_has_put_it() {
-    is_the_same_on_all_hosts(CAREFUL_PAGES, Revision::Second);
+    is_the_same_on_all_hosts(CAREFUL_PAGES, Revision::Third);
 }
 
 #[test]
@@ -63,7 +63,7 @@ fn all_hosts_have_the_same_stale_pages_of_their_revision() {
 
 #[test]
 fn a_region_follows_the_pages_of_its_blocks() {
-    is_the_same_on_all_hosts(MOVING_CODE, Revision::Second);
+    is_the_same_on_all_hosts(MOVING_CODE, Revision::Third);
 }
 
 /// A host with the least buffer translates all of it again, and another one only what has changed.

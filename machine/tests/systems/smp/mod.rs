@@ -7,6 +7,7 @@ mod linux;
 mod pc;
 mod pc_devices;
 mod programs;
+mod spaces;
 
 use crate::support;
 use machine::{Cpus, Definition, Digest, Disturbance, Entry, Input, Machine, Outputs};

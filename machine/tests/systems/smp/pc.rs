@@ -8,7 +8,7 @@ use machine::disk::Disk;
 use machine::{Activity, Boot, Definition, Disturbance, Flush, Input, Machine, Pc};
 use std::process::Command;
 
-fn pc(mut definition: Definition, boot: u8, max: u8) -> Definition {
+pub(super) fn pc(mut definition: Definition, boot: u8, max: u8) -> Definition {
     let uuid = 0x0011_2233_4455_6677_8899_aabb_ccdd_eeff_u128.to_be_bytes();
     definition.options.pc = Some(Pc { uuid, ..Pc::default() });
     with_cpus(definition, boot, max)

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use machine::board::{Architecture, Board};
 use machine::disk::Disk;
 use machine::whole::{AsWhole, Definition};
-use machine::{Added, BoardOptions, Boot, Machine, State};
+use machine::{Added, BoardOptions, Boot, Machine, Revision, State};
 use quorate_protocol::log::{AgreedTime, Entry, Index, Version};
 
 use super::checks::Checks;
@@ -251,6 +251,12 @@ impl GuestFiles {
         let devices = DeviceConfig::of(fixed, (&disks, cd.as_ref(), &added), &macs(cluster), &networks(cluster))
             .with_ports_of(known)
             .with_supervision(cluster.guest.supervision.clone());
+        let is_third = known.is_some_and(|it| it.revision() == Revision::Third) || cluster.guest.hardware >= Some(4);
+        let devices = if is_third {
+            devices.with_third_revision()
+        } else {
+            devices
+        };
         // No program that lacks ports has hardware version 3.
         if cluster.guest.version_3().is_some() {
             devices.with_ports()
@@ -400,7 +406,7 @@ impl Cluster {
         }
         guest.macs.truncate(device_config.nics.len());
         self.networks.truncate(device_config.nics.len());
-        self.guest.supervision.clone_from(&device_config.supervision);
+        self.guest.supervision.clone_from(&device_config.extension.supervision);
         self.follow_networks(device_config);
     }
 

@@ -13,9 +13,9 @@ use quorate_protocol::log::EncodedDeviceConfig;
 use quorate_protocol::replica::cluster_state::ClusterEvent;
 use serde::{Deserialize, Serialize};
 
+use super::device_config::Extension;
 use super::network::Networks;
 use super::{DeviceConfig, DeviceConfigError, Guest, GuestError, NetworkConfig};
-use crate::settings::Supervision;
 
 /// What the log has said of outlines: replicated state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,14 +72,14 @@ impl DeviceConfigs {
     }
 
     /// Those of the present one, and of the one that is due.
-    pub(super) fn supervisions(&self) -> [Supervision; 2] {
-        let due = self.due.as_ref().map(|it| it.supervision.clone());
-        [self.present.supervision.clone(), due.unwrap_or_default()]
+    pub(super) fn extensions(&self) -> [Extension; 2] {
+        let due = self.due.as_ref().map(|it| it.extension.clone());
+        [self.present.extension.clone(), due.unwrap_or_default()]
     }
 
-    pub(super) fn set_supervisions(&mut self, [present, due]: [Supervision; 2]) {
-        self.present.supervision = present;
-        self.due = self.due.take().map(|it| it.with_supervision(due));
+    pub(super) fn set_extensions(&mut self, [present, due]: [Extension; 2]) {
+        self.present.extension = present;
+        self.due = self.due.take().map(|it| it.with_extension(due));
     }
 
     pub(super) fn take_in(&mut self, turns: &[ClusterEvent]) {
@@ -149,13 +149,9 @@ impl Fitted {
         networks
     }
 
-    /// The format of device configurations that has ports also stands for the second revision of a PC's processor.
     pub(super) fn revision(&self) -> Revision {
-        if self.has_ports() {
-            Revision::Second
-        } else {
-            Revision::First
-        }
+        let changes = self.changes.as_ref();
+        changes.map_or(Revision::First, |it| it.device_configs.present.revision())
     }
 
     fn has_ports(&self) -> bool {
@@ -266,12 +262,18 @@ impl Guest {
         self.change_devices();
         if self.present_device_config().is_some_and(DeviceConfig::has_ports) {
             self.networks.open_ports();
-            self.use_latest_revision();
+        }
+        let revision = self.present_device_config().map(DeviceConfig::revision);
+        if let Some(revision) = revision.filter(|it| *it != Revision::First) {
+            self.machine.set_revision(revision);
         }
     }
 
+    /// That of a new log.
     pub(crate) fn use_latest_revision(&mut self) {
-        self.machine.set_revision(Revision::Second);
+        let is_third = self.machine.is_version_4();
+        self.machine
+            .set_revision(if is_third { Revision::Third } else { Revision::Second });
     }
 
     fn change_devices(&mut self) {

@@ -9,9 +9,9 @@
 
 use std::fmt;
 
-use machine::Added;
 use machine::disk::Disk;
 use machine::whole::Definition;
+use machine::{Added, Revision};
 use quorate_protocol::log::{EncodedDeviceConfig, Entry};
 use serde::{Deserialize, Serialize};
 
@@ -25,8 +25,8 @@ const FORMAT: u8 = 2;
 const FORMAT_FIRST: u8 = 1;
 /// That of NICs with ports. A PC then has the second revision of its processor.
 const FORMAT_PORTS: u8 = 3;
-/// Postcard of a [`Supervision`] that is not the default follows, and then the rest in one of the other formats.
-const FORMAT_SUPERVISION: u8 = 4;
+/// Postcard of an [`Extension`] that is not the default follows, and then the rest in one of the other formats.
+const FORMAT_EXTENDED: u8 = 4;
 
 const PORT_CHANGE: &str = "it gets a port, in which frames wait until the guest has room";
 
@@ -42,8 +42,15 @@ pub struct DeviceConfig {
     pub(crate) added: Vec<Added>,
     /// What is in a built-in CD drive.
     cd: Option<DiskConfig>,
-    /// The earlier formats have no place for it, so serde leaves it out.
+    /// Serde leaves it out.
+    pub(crate) extension: Extension,
+}
+
+/// What the first three formats have no place for.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Extension {
     pub(crate) supervision: Supervision,
+    has_third_revision: bool,
 }
 
 /// The same as the log has it: a CD is the last disk, with a quota of zero. Only the third format has one.
@@ -59,7 +66,7 @@ impl From<Stored> for DeviceConfig {
             nics,
             added,
             cd,
-            supervision: Supervision::default(),
+            extension: Extension::default(),
         }
     }
 }
@@ -197,12 +204,43 @@ impl DeviceConfig {
                 written_bytes_max: 0,
                 ..disk(cd)
             }),
-            supervision: Supervision::default(),
+            extension: Extension::default(),
         }
     }
 
-    pub(crate) fn with_supervision(self, supervision: Supervision) -> DeviceConfig {
-        DeviceConfig { supervision, ..self }
+    pub(crate) fn with_supervision(mut self, supervision: Supervision) -> DeviceConfig {
+        self.extension.supervision = supervision;
+        self
+    }
+
+    pub(crate) fn with_extension(self, extension: Extension) -> DeviceConfig {
+        DeviceConfig { extension, ..self }
+    }
+
+    /// That of the guest's processor, if it is a PC.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn revision(&self) -> Revision {
+        match (self.extension.has_third_revision, self.has_ports()) {
+            (true, _) => Revision::Third,
+            (false, true) => Revision::Second,
+            (false, false) => Revision::First,
+        }
+    }
+
+    /// The same for a PC with the third revision.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_third_revision(mut self) -> DeviceConfig {
+        self.extension.has_third_revision = true;
+        self
+    }
+
+    /// Whether it needs a program of release 0.5.0 or later.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_extended(&self) -> bool {
+        self.extension != Extension::default()
     }
 
     /// The first one of a log. `None`: the log was begun without, and its guest never changes.
@@ -228,9 +266,9 @@ impl DeviceConfig {
             false if self.has_first_format() => FORMAT_FIRST,
             false => FORMAT,
         };
-        let bytes = match self.supervision == Supervision::default() {
-            true => postcard::to_stdvec(&(format, self)),
-            false => postcard::to_stdvec(&(FORMAT_SUPERVISION, &self.supervision, format, self)),
+        let bytes = match self.is_extended() {
+            false => postcard::to_stdvec(&(format, self)),
+            true => postcard::to_stdvec(&(FORMAT_EXTENDED, &self.extension, format, self)),
         };
         let bytes = bytes.expect("plain data: postcard cannot refuse it");
         bytes.try_into().expect("the limit has room for the largest guest")
@@ -241,13 +279,11 @@ impl DeviceConfig {
     /// # Errors
     /// These bytes are none.
     pub fn decode(encoded: &EncodedDeviceConfig) -> Result<DeviceConfig, DeviceConfigError> {
-        let (supervision, rest) = match encoded.as_bytes() {
-            [FORMAT_SUPERVISION, rest @ ..] => {
-                postcard::take_from_bytes(rest).map_err(|_| DeviceConfigError::Format)?
-            }
-            rest => (Supervision::default(), rest),
+        let (extension, rest) = match encoded.as_bytes() {
+            [FORMAT_EXTENDED, rest @ ..] => postcard::take_from_bytes(rest).map_err(|_| DeviceConfigError::Format)?,
+            rest => (Extension::default(), rest),
         };
-        DeviceConfig::decode_devices(rest).map(|it| it.with_supervision(supervision))
+        DeviceConfig::decode_devices(rest).map(|it| it.with_extension(extension))
     }
 
     fn decode_devices(bytes: &[u8]) -> Result<DeviceConfig, DeviceConfigError> {
@@ -315,7 +351,7 @@ impl DeviceConfig {
     pub fn continues(&self, old: &DeviceConfig) -> bool {
         let mut nics = self.nics.iter().zip(&old.nics);
         (self.fixed, &self.disks, self.cd, self.nics.len()) == (old.fixed, &old.disks, old.cd, old.nics.len())
-            && self.supervision == old.supervision
+            && self.extension.supervision == old.extension.supervision
             && nics.all(|(own, old)| own.mac == old.mac && own.network.continues(&old.network))
     }
 
@@ -340,12 +376,12 @@ impl DeviceConfig {
         self.nics.iter().map(|nic| nic.mac).collect()
     }
 
-    /// Whether both describe the same guest, in whichever order it got its devices, and with or without ports.
+    /// Whether both describe the same guest, in whichever order it got its devices, with or without ports, and in any revision.
     #[must_use]
     pub fn says_the_same(&self, other: &DeviceConfig) -> bool {
         (self.fixed, &self.disks, self.cd, self.macs()) == (other.fixed, &other.disks, other.cd, other.macs())
             && self.networks().eq(other.networks())
-            && self.supervision == other.supervision
+            && self.extension.supervision == other.extension.supervision
     }
 
     /// Checks that a host with `settings` has what this guest needs: its images, and a TAP of the right kind for each card.
@@ -433,8 +469,11 @@ impl DeviceConfig {
             let changed = old.keys().into_iter().zip(new.keys()).filter(|(old, new)| old != new);
             lines.extend(changed.map(|((key, old), (_, new))| format!("{part}: {key} from {old} to {new}")));
         }
-        if self.supervision != next.supervision {
-            let [old, new] = [self, next].map(|it| toml::Value::Table(it.supervision.keys()));
+        if !self.extension.has_third_revision && next.extension.has_third_revision {
+            lines.push("processor: revision 3".to_owned());
+        }
+        if self.extension.supervision != next.extension.supervision {
+            let [old, new] = [self, next].map(|it| toml::Value::Table(it.extension.supervision.keys()));
             lines.push(format!("supervision: from {old} to {new}"));
         }
         Ok(lines)
@@ -519,7 +558,7 @@ impl DeviceConfig {
     /// What the settings that make `definition` and `networks` say. The caller has compared what cannot change.
     pub(crate) fn beside(&self, definition: &Definition, networks: &[NetworkConfig]) -> DeviceConfig {
         let disks = (&definition.disks[..], definition.cd.as_ref(), &definition.added[..]);
-        DeviceConfig::of(self.fixed, disks, &definition.macs, networks).with_supervision(self.supervision.clone())
+        DeviceConfig::of(self.fixed, disks, &definition.macs, networks).with_extension(self.extension.clone())
     }
 }
 

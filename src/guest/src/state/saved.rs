@@ -23,11 +23,11 @@ use quorate_protocol::replica::cluster_state::ClusterState;
 use serde::{Deserialize, Serialize};
 
 use super::change::{Changes, DeviceConfigs, Fitted};
+use super::device_config::Extension;
 use super::network::{Networks, SavedNetwork};
 use super::people::People;
 use super::supervisor::Supervisor;
 use super::{DeviceConfig, Guest, GuestError, NetworkConfig, Stopped};
-use crate::settings::Supervision;
 
 const MAGIC: [u8; 4] = *b"QGST";
 /// The format of descriptions that is written, that of a guest with outlines of the first format, that of a guest without any, and
@@ -40,7 +40,7 @@ const FORMAT_PLAIN_SETTINGS: u8 = 4;
 const FORMAT_SETTINGS: u8 = 5;
 /// That of a guest whose NICs have ports.
 const FORMAT_PORTS: u8 = 6;
-/// That of a guest with an agent's port, or with settings for its supervision.
+/// That of a guest with an agent's port, with settings for its supervision, or with the third revision of a PC's processor.
 const FORMAT_SUPERVISED: u8 = 7;
 pub(super) const FORMATS: RangeInclusive<u8> = FORMAT_PLAIN..=FORMAT_SUPERVISED;
 
@@ -59,8 +59,8 @@ pub struct Saved {
 /// What the earlier formats lack.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Supervised {
-    /// See [`DeviceConfigs::supervisions`].
-    settings: [Supervision; 2],
+    /// See [`DeviceConfigs::extensions`].
+    settings: [Extension; 2],
     /// `None`: it is replicated only from the next entry on.
     supervisor: Option<Supervisor>,
 }
@@ -69,7 +69,7 @@ impl Supervised {
     /// Completes the `device_configs` that were stored with it.
     fn complete(this: Option<&Supervised>, mut device_configs: Option<DeviceConfigs>) -> Option<DeviceConfigs> {
         if let Some((this, device_configs)) = this.zip(device_configs.as_mut()) {
-            device_configs.set_supervisions(this.settings.clone());
+            device_configs.set_extensions(this.settings.clone());
         }
         device_configs
     }
@@ -110,12 +110,12 @@ impl Guest {
 
     /// `None`: the earlier formats have room for this guest.
     pub(super) fn supervised(&self) -> Option<Supervised> {
-        let settings = self.changes.as_ref().map(|it| it.device_configs.supervisions());
+        let settings = self.changes.as_ref().map(|it| it.device_configs.extensions());
         let supervised = Supervised {
             settings: settings.unwrap_or_default(),
             supervisor: self.supervisor.is_replicated().then(|| self.supervisor.clone()),
         };
-        (supervised.supervisor.is_some() || supervised.settings != <[Supervision; 2]>::default()).then_some(supervised)
+        (supervised.supervisor.is_some() || supervised.settings != <[Extension; 2]>::default()).then_some(supervised)
     }
 
     pub(super) fn rest(&self) -> Rest {

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use machine::Revision;
 use quorate_guest::files::fetched;
 use quorate_guest::files::images::{GuestFiles, networks};
 use quorate_guest::files::stored::GuestFile;
@@ -30,8 +31,8 @@ use crate::{Exit, Failure};
 const RESCAN: &str = "the guest finds new devices when it boots, or when it scans its bus; in Linux:\n  \
     echo 1 > /sys/bus/pci/rescan   # on a PC, or with virtio = \"pci\"\n  \
     cd /sys/bus/platform; for d in devices/*virtio*; do echo ${d#*/} > drivers_probe; done   # otherwise\n";
-const WITH_PORTS: &str =
-    "with ports, a PC gets the faster revision 2 of its processor; this machine then cannot go back to version 0.2.0\n";
+const WITH_PORTS: &str = "with ports, this machine cannot go back to version 0.2.0\n";
+const WITH_THIRD_REVISION: &str = "revision 3 of the processor switches between processes faster; with it, this machine cannot go back to version 0.4.0\n";
 
 /// The host on which the command runs.
 pub struct Host {
@@ -247,6 +248,22 @@ impl Planned {
             key: "the ports of the NICs".to_owned(),
             before: None,
             after: Some("true".to_owned()),
+        }))
+    }
+
+    /// The same for the third revision of a PC's processor.
+    pub(super) fn take_third_revision(&mut self) -> Result<Option<Difference>, Failure> {
+        let device_config = self.device_config.as_ref().map(DeviceConfig::decode).transpose()?;
+        let is_older = |it: &DeviceConfig| self.cluster.guest.is_pc() && it.revision() != Revision::Third;
+        let Some(device_config) = device_config.filter(is_older) else {
+            return Ok(None);
+        };
+        self.device_config = Some(device_config.with_third_revision().encode());
+        self.notes += WITH_THIRD_REVISION;
+        Ok(Some(Difference {
+            key: "the revision of the processor".to_owned(),
+            before: None,
+            after: Some("3".to_owned()),
         }))
     }
 

@@ -1,5 +1,6 @@
 //! The keys of hardware version 3.
 
+use machine::board::{Architecture, Board};
 use std::ops::Range;
 
 use machine::Version3;
@@ -101,6 +102,13 @@ impl Guest {
     #[must_use]
     pub fn version_3(&self) -> Option<&Version3> {
         (self.hardware >= Some(3)).then_some(&self.choices)
+    }
+
+    /// Whether its board is a PC, of any hardware version.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_pc(&self) -> bool {
+        Board::find(&self.board).is_some_and(|it| it.architecture == Architecture::X86_64)
     }
 
     /// What is in its built-in CD drive. That is the last of its `disks`, but has no number in the machine.

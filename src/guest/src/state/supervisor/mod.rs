@@ -122,7 +122,7 @@ impl Supervisor {
             ahead_ns,
             ..Moment::default()
         };
-        let settings = devices.map(|it| it.supervision.clone()).unwrap_or_default();
+        let settings = devices.map(|it| it.extension.supervision.clone()).unwrap_or_default();
         Supervisor::new(settings, machine.is_version_4(), moment)
     }
 
@@ -159,7 +159,7 @@ impl Supervisor {
     ) -> Option<Restart> {
         let (now, is_off) = (moment.now, machine.activity() == Activity::Stopped);
         self.follow(
-            devices.map_or(&Supervision::default(), |it| &it.supervision),
+            devices.map_or(&Supervision::default(), |it| &it.extension.supervision),
             machine.is_version_4(),
             moment,
         );

@@ -399,8 +399,8 @@ fn the_largest_device_config_fits_into_the_log() {
 }
 
 #[test]
-fn a_pc_gets_the_second_revision_with_its_ports() {
-    use machine::Revision::{First, Second};
+fn a_pc_gets_the_second_revision_with_its_ports_and_then_the_third() {
+    use machine::Revision::{First, Second, Third};
     let host = Host::new(
         &FIRST
             .replace("virt-arm64", "pc-x86-64")
@@ -414,13 +414,17 @@ fn a_pc_gets_the_second_revision_with_its_ports() {
     let (mut whole, mut cut) = (host.guest(&genesis), host.guest(&genesis));
     let (last, mut seen) = (genesis.clone(), Vec::new());
     let mut story = Story { last, offered: 0 };
-    let cutover = cutover(&mut story, old.with_ports().encode(), None);
-    for entry in cutover.iter().chain([&story.entry(vec![])]) {
+    let mut entries = Vec::new();
+    for next in [old.clone().with_ports(), old.with_ports().with_third_revision()] {
+        entries.extend(cutover(&mut story, next.encode(), None));
+        entries.push(story.entry(vec![]));
+    }
+    for entry in &entries {
         whole.apply(entry);
         cut.apply(entry);
         cut = host.load(&genesis, &mut cut).unwrap();
         assert_eq!(cut.current_digest(), whole.current_digest());
         seen.push(cut.machine().revision());
     }
-    assert_eq!(seen, [First, First, First, Second]);
+    assert_eq!(seen, [First, First, First, Second, Second, Second, Second, Third]);
 }

@@ -6,7 +6,7 @@
  *
  * - All entries that a translation in a TLB was read from have their accessed bit, and are in tables that are live.
  * - A table is live from a walk through it until its half of the address space is flushed. That is the same on all hosts, and
- *   after a restore: only live tables cause flushes.
+ *   after a restore: only live tables cause flushes. A table that a kept space was filled from is live until that space is empty.
  * - A live table is watched: each entry of the TLB that can write to it has TLB_PAGE_TABLE. Other pages may still be watched,
  *   which changes nothing but the speed.
  */
@@ -19,13 +19,20 @@ enum {
     TABLE_STORES_LIVE = 2048,
     /* The entries of the root for the upper half */
     TABLE_UPPER_SLOTS = 256,
+    SEVERAL_SPACES = X86_SPACES,
 };
+
+static void spaces_flushed(CPUArchState *env);
+static void space_forget(CPUArchState *env, unsigned number);
+static void space_forget_page(CPUArchState *env, unsigned number, target_ulong page);
 
 typedef struct TablePage {
     uint64_t walked; /* the clock at the last walk */
     uint32_t place; /* the number of the 2 MiB in which a walk used it; an address has 48 bits */
-    bool several; /* it maps more than small pages in one place */
-    bool upper;
+    bool several : 1; /* it maps more than small pages in one place */
+    bool upper : 1;
+    bool has_space : 1;
+    uint8_t space; /* whose lower half was filled from it, or SEVERAL_SPACES */
     uint16_t stores;
 } TablePage;
 
@@ -50,7 +57,7 @@ struct X86PageTables {
     /* The entries of the root that global translations were read from: those outlast the root. */
     uint64_t slots_used[TABLE_UPPER_SLOTS / 64], slots[TABLE_UPPER_SLOTS];
     /* The host's page that each entry of the TLB may write to unwatched. These are much faster to search than the entries. */
-    wchar_t tags[NB_MMU_MODES][CPU_TLB_SIZE];
+    wchar_t *tags[NB_MMU_MODES], shared_tags[NB_MMU_MODES][CPU_TLB_SIZE];
 };
 
 static inline wchar_t table_tag(uintptr_t host)
@@ -65,17 +72,23 @@ static inline uintptr_t entry_host_page(const CPUTLBEntry *entry)
 
 static inline void tables_tag_entry(CPUArchState *env, int mmu_idx, size_t index)
 {
-    env->page_tables->tags[mmu_idx][index] = table_tag(entry_host_page(&env_tlb(env)->table[mmu_idx][index]));
+    env->page_tables->tags[mmu_idx][index] = table_tag(entry_host_page(&env_tlb(env)->f[mmu_idx].table[index]));
+}
+
+static void tables_init(CPUArchState *env)
+{
+    env->page_tables = g_new0(struct X86PageTables, 1);
+    for (int mmu_idx = 0; mmu_idx < NB_MMU_MODES; mmu_idx++) {
+        env->page_tables->tags[mmu_idx] = env->page_tables->shared_tags[mmu_idx];
+    }
 }
 
 static void tables_flushed(CPUArchState *env, bool all)
 {
     struct X86PageTables *tables = env->page_tables;
 
-    if (tables == NULL) {
-        tables = env->page_tables = g_new0(struct X86PageTables, 1);
-    }
     tables->flushed[0] = ++tables->clock;
+    spaces_flushed(env);
     if (all) {
         tables->flushed[1] = tables->clock;
         memset(tables->slots_used, 0, sizeof(tables->slots_used));
@@ -119,9 +132,20 @@ static void table_toggle_watched(struct X86PageTables *tables, ram_addr_t ram)
     tables->chunks[number]->watched[page / 64] ^= UINT64_C(1) << page % 64;
 }
 
-static inline bool table_is_live(const struct X86PageTables *tables, const TablePage *table)
+/* Whether a space may have translations from @table. */
+static inline bool table_is_kept(CPUArchState *env, const TablePage *table)
 {
-    return table->walked >= tables->flushed[table->upper];
+    const struct X86Spaces *spaces = env->spaces;
+
+    if (!table->has_space || table->walked < spaces->flushed) {
+        return false;
+    }
+    return table->space == SEVERAL_SPACES || (spaces->roots[table->space] != X86_NO_ROOT && table->walked >= spaces->all[table->space].since);
+}
+
+static inline bool table_is_live(CPUArchState *env, const TablePage *table)
+{
+    return table->walked >= env->page_tables->flushed[table->upper] || table_is_kept(env, table);
 }
 
 /* Returns whether @entry, which is not watched yet, writes to another page than @host. */
@@ -150,7 +174,7 @@ static QEMU_NOINLINE TablePage *table_watch(CPUArchState *env, ram_addr_t ram, u
             continue;
         }
         for (tag = tags; (tag = wmemchr(tag, table_tag(host), tags + CPU_TLB_SIZE - tag)); tag++) {
-            if (!entry_watch(&env_tlb(env)->table[mmu_idx][tag - tags], host)) {
+            if (!entry_watch(&env_tlb(env)->f[mmu_idx].table[tag - tags], host)) {
                 *tag = 0;
             }
         }
@@ -201,12 +225,17 @@ static inline const uint8_t *table_use(CPUArchState *env, hwaddr entry, vaddr ad
     if (unlikely(table == NULL)) {
         table = table_watch(env, memory->ram + page, (uintptr_t)memory->host + page);
     }
-    if (!table_is_live(tables, table)) {
+    table->has_space = table_is_kept(env, table);
+    if (!table_is_live(env, table)) {
         *table = (TablePage){ .place = address >> 21 };
+    }
+    if (x86_has_spaces(env) && !upper_half(address)) {
+        table->space = table->has_space && table->space != env->spaces->present ? SEVERAL_SPACES : env->spaces->present;
+        table->has_space = true;
     }
     table->walked = tables->clock;
     table->several |= level != X86_TABLE_LAST || table->place != (uint32_t)(address >> 21);
-    table->upper |= level != X86_TABLE_ROOT && upper_half(address); /* for the root, see x86_tables_new_root() */
+    table->upper |= level != X86_TABLE_ROOT && upper_half(address); /* for the root, see tables_new_root() */
     table->stores = 0;
     return memory->host + (entry - memory->start);
 }
@@ -216,8 +245,14 @@ uint64_t x86_table_read(CPUArchState *env, hwaddr entry, vaddr address, X86Table
     if (unlikely(env->uc->smp) && (env->uc->smp->denied || !uc_smp_walk(env_cpu(env), address, entry))) {
         return 0; /* not present: the walk ends */
     }
+    if (x86_has_spaces(env) && !upper_half(address)) {
+        env->spaces->roots[env->spaces->present] = env->cr[3] & PG_ADDRESS_MASK;
+    }
     const uint8_t *host = table_use(env, entry, address, level);
 
+    if (unlikely(host == NULL)) {
+        env->spaces->is_unwatched = true;
+    }
     if (env->cr[4] & CR4_PAE_MASK) {
         return host ? ldq_le_p(host) : x86_ldq_phys(env_cpu(env), entry);
     }
@@ -254,7 +289,7 @@ void x86_tables_forget(CPUArchState *env)
 }
 
 /* CR3 was written. Global translations stay if the new root has the entries that they were read from, with the accessed bit. */
-void x86_tables_new_root(CPUArchState *env)
+static void tables_new_root(CPUArchState *env)
 {
     const struct X86PageTables *tables = env->page_tables;
     const hwaddr upper = ((env->cr[3] & PG_ADDRESS_MASK) + 8 * TABLE_UPPER_SLOTS) & x86_get_a20_mask(env);
@@ -266,7 +301,7 @@ void x86_tables_new_root(CPUArchState *env)
         for (used = tables->slots_used[i]; used != 0; used &= used - 1) {
             const unsigned slot = i * 64 + ctz64(used);
 
-            root = root ? root : table_use(env, upper, 0, X86_TABLE_ROOT);
+            root = root ? root : table_use(env, upper, -1, X86_TABLE_ROOT);
             if (root == NULL || ldq_le_p(root + 8 * slot) != tables->slots[slot]) {
                 x86_tables_forget(env);
                 return;
@@ -281,7 +316,7 @@ void x86_tables_overwritten(CPUArchState *env, ram_addr_t start, ram_addr_t end)
     for (start &= TARGET_PAGE_MASK; start < end; start += TARGET_PAGE_SIZE) {
         const TablePage *table = table_watched(env->page_tables, start);
 
-        if (table && table_is_live(env->page_tables, table)) {
+        if (table && table_is_live(env, table)) {
             x86_tables_forget(env);
         }
     }
@@ -308,6 +343,25 @@ static void table_forget_page(CPUArchState *env, target_ulong page)
     uc_icount_leave(env_cpu(env)->uc_icount); /* as in x86_tables_forget() */
 }
 
+/* The page that the entry at @addr of @table maps, unless it maps several. */
+static target_ulong table_mapped_page(const TablePage *table, target_ulong addr)
+{
+    return (target_ulong)(int32_t)table->place << 21 | (addr & ~TARGET_PAGE_MASK) / 8 << TARGET_PAGE_BITS;
+}
+
+/* An entry of a kept @table, at @addr, has changed. A walk can only have used one that was present and accessed. */
+static void table_changed(CPUArchState *env, const TablePage *table, target_ulong addr, uint64_t before)
+{
+    if ((before & PG_PRESENT_MASK) && (before & PG_ACCESSED_MASK)) {
+        if (table->several || table->space == SEVERAL_SPACES) {
+            space_forget(env, table->space);
+        } else {
+            uc_icount_cost_if_often(env_cpu(env)->uc_icount, UC_COST_KEPT_PAGE);
+            space_forget_page(env, table->space, table_mapped_page(table, addr));
+        }
+    }
+}
+
 /* An aligned store through an entry of the TLB with TLB_PAGE_TABLE. It may remove that entry. */
 static QEMU_NOINLINE void table_store(CPUArchState *env, int mmu_idx, target_ulong addr, uint64_t after, size_t size)
 {
@@ -316,18 +370,28 @@ static QEMU_NOINLINE void table_store(CPUArchState *env, int mmu_idx, target_ulo
     CPUTLBEntry *entry = tlb_entry(env, mmu_idx, addr);
     void *host = (void *)((uintptr_t)addr + entry->addend);
     const ram_addr_t ram = env_tlb(env)->d[mmu_idx].iotlb[index].addr + addr;
-    const uint64_t before = ldn_le_p(host, size);
+    const uint64_t before = ldn_le_p(host, size), *whole = QEMU_ALIGN_PTR_DOWN(host, 8), whole_before = ldq_le_p(whole);
     TablePage *table = table_watched(tables, ram);
 
     stn_le_p(host, size, after);
-    if (table && table_is_live(tables, table)) {
+    if (table && table_is_live(env, table)) {
         uc_icount_cost_if_often(env_cpu(env)->uc_icount, UC_COST_TABLE_STORE);
+    }
+    if (table && table_is_kept(env, table)) {
+        if (!table->upper && ++table->stores >= TABLE_STORES_LIVE) {
+            space_forget(env, table->space);
+        } else if (ldq_le_p(whole) != whole_before) {
+            table_changed(env, table, addr, whole_before);
+        }
+        if (!table->upper) {
+            return;
+        }
     }
     if (table == NULL) {
         entry->addr_write &= ~TLB_PAGE_TABLE;
         tlb_entry_changed(entry);
         tables_tag_entry(env, mmu_idx, index);
-    } else if (!table_is_live(tables, table)) {
+    } else if (!table_is_live(env, table)) {
         if (++table->stores >= TABLE_STORES_IDLE) {
             table_toggle_watched(tables, ram);
         }
@@ -338,7 +402,7 @@ static QEMU_NOINLINE void table_store(CPUArchState *env, int mmu_idx, target_ulo
         if (table->several || entry_size == 4) { /* a table of such entries maps 4 MiB */
             x86_tables_forget(env);
         } else {
-            table_forget_page(env, (target_ulong)(int32_t)table->place << 21 | (addr & ~TARGET_PAGE_MASK) / 8 << TARGET_PAGE_BITS);
+            table_forget_page(env, table_mapped_page(table, addr));
         }
     }
 }

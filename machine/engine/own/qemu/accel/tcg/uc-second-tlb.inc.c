@@ -9,22 +9,32 @@
  */
 #include "exec/uc-second-tlb.h"
 
-QEMU_BUILD_BUG_ON(NB_MMU_MODES > 4 || TCG_PHYS_ADDR_BITS > 40);
+QEMU_BUILD_BUG_ON(NB_MMU_MODES > 4 || TCG_PHYS_ADDR_BITS > 40 || SMALL_SET_BITS > STAMP_MODE_SHIFT);
 
 /* Linux aligns a mapping of whole huge pages. */
 enum { HUGE_PAGE_BYTES = 2 << 20, MAPPED_BYTES = ROUND_UP(sizeof(X86SecondTlb), HUGE_PAGE_BYTES) };
 
-static X86Translation *second_set(X86SecondTlb *tlb, uint64_t number, bool is_large)
+static inline unsigned space_of_stamp(uint64_t stamp)
+{
+    return extract64(stamp, 0, STAMP_MODE_SHIFT);
+}
+
+static inline int mode_of_stamp(uint64_t stamp)
+{
+    return extract64(stamp, STAMP_MODE_SHIFT, STAMP_COUNT_SHIFT - STAMP_MODE_SHIFT);
+}
+
+static X86Translation *second_set(X86SecondTlb *tlb, uint64_t stamp, uint64_t number, bool is_large)
 {
     const int bits = is_large ? LARGE_SET_BITS : SMALL_SET_BITS;
 
-    return tlb->sets[(is_large << SMALL_SET_BITS) + extract32(number + (number >> bits) * SET_STRIDE, 0, bits)];
+    return tlb->sets[(is_large << SMALL_SET_BITS) + extract32(number + ((number >> bits) + stamp) * SET_STRIDE, 0, bits)];
 }
 
-static inline X86Translation *second_find(X86SecondTlb *tlb, int mmu_idx, target_ulong address, bool is_large)
+static inline X86Translation *second_find_stamped(X86SecondTlb *tlb, uint64_t stamp, target_ulong address, bool is_large)
 {
-    const uint64_t number = address >> (is_large ? LARGE_PAGE_BITS : TARGET_PAGE_BITS), stamp = tlb->stamps[mmu_idx][upper_half(address)];
-    X86Translation *set = second_set(tlb, number, is_large);
+    const uint64_t number = address >> (is_large ? LARGE_PAGE_BITS : TARGET_PAGE_BITS);
+    X86Translation *set = second_set(tlb, stamp, number, is_large);
 
     for (int way = 0; way < 2; way++) {
         if (set[way].number == number && set[way].stamp == stamp) {
@@ -34,29 +44,52 @@ static inline X86Translation *second_find(X86SecondTlb *tlb, int mmu_idx, target
     return NULL;
 }
 
-static bool second_is_valid(const X86SecondTlb *tlb, const X86Translation *entry)
+static inline X86Translation *second_find(X86SecondTlb *tlb, int mmu_idx, target_ulong address, bool is_large)
 {
-    return entry->stamp == tlb->stamps[entry->stamp & 3][false] || entry->stamp == tlb->stamps[entry->stamp & 3][true];
+    return second_find_stamped(tlb, tlb->stamps[mmu_idx][upper_half(address)], address, is_large);
+}
+
+/* Whether it is of the upper half, or of the present space. */
+static bool second_is_present(const X86SecondTlb *tlb, const X86Translation *entry)
+{
+    const uint64_t *stamps = tlb->stamps[mode_of_stamp(entry->stamp)];
+
+    return entry->stamp == stamps[false] || entry->stamp == stamps[true];
+}
+
+static bool second_is_valid(CPUArchState *env, const X86Translation *entry)
+{
+    const struct X86Spaces *spaces = env->spaces;
+    const unsigned space = space_of_stamp(entry->stamp);
+
+    return second_is_present(env->second_tlb, entry) || (space != spaces->present && spaces->roots[space] != X86_NO_ROOT &&
+                                                         entry->stamp == spaces->all[space].stamps[mode_of_stamp(entry->stamp)]);
 }
 
 /* With its copies. */
 static void second_remove(CPUArchState *env, X86Translation *entry, bool is_large)
 {
-    const int mmu_idx = entry->stamp & 3, shift = is_large ? LARGE_PAGE_BITS : TARGET_PAGE_BITS;
+    const int mmu_idx = mode_of_stamp(entry->stamp), shift = is_large ? LARGE_PAGE_BITS : TARGET_PAGE_BITS;
     const target_ulong address = entry->number << shift;
     const size_t first = tlb_index(env, mmu_idx, address);
+    CPUTLBEntry *table = env_tlb(env)->f[mmu_idx].table;
+    const uint64_t *used = env_tlb(env)->d[mmu_idx].used[upper_half(address)];
 
-    entry->stamp = 0;
-    if (!is_large) {
-        tlb_flush_entry_locked(env->uc, tlb_entry(env, mmu_idx, address), address);
-        return;
+    if (!second_is_present(env->second_tlb, entry)) {
+        X86Copies *copies = mmu_idx == MMU_USER_IDX ? env->spaces->all[space_of_stamp(entry->stamp)].copies : NULL;
+
+        table = copies ? copies->table : NULL;
+        used = copies ? copies->used : NULL;
     }
-    uc_icount_cost_if_often(env_cpu(env)->uc_icount, UC_COST_TLB_FLUSH);
-    for (size_t i = 0; i < UNKNOWN_PAGES; i += 64) {
-        for (uint64_t used = env_tlb(env)->d[mmu_idx].used[upper_half(address)][(first + i) / 64]; used; used &= used - 1) {
-            const target_ulong page = address + ((i + ctz64(used)) << TARGET_PAGE_BITS);
-
-            tlb_flush_entry_locked(env->uc, tlb_entry(env, mmu_idx, page), page);
+    entry->stamp = 0;
+    if (is_large) {
+        uc_icount_cost_if_often(env_cpu(env)->uc_icount, UC_COST_TLB_FLUSH);
+    } else if (table) {
+        tlb_flush_entry_locked(env->uc, &table[first], address);
+    }
+    for (size_t i = 0; is_large && table && i < UNKNOWN_PAGES; i += 64) {
+        for (uint64_t left = used[(first + i) / 64]; left; left &= left - 1) {
+            tlb_flush_entry_locked(env->uc, &table[first + i + ctz64(left)], address + ((i + ctz64(left)) << TARGET_PAGE_BITS));
         }
     }
 }
@@ -75,7 +108,8 @@ static void second_forget_page(CPUArchState *env, int mmu_idx, target_ulong addr
 static void second_forget(CPUArchState *env, int mmu_idx, bool all)
 {
     for (int upper = 0; upper <= all; upper++) {
-        env->second_tlb->stamps[mmu_idx][upper] = ++env->second_tlb->flushes << 2 | mmu_idx;
+        env->second_tlb->stamps[mmu_idx][upper] =
+            ++env->second_tlb->flushes << STAMP_COUNT_SHIFT | mmu_idx << STAMP_MODE_SHIFT | (upper ? 0 : env->spaces->present);
     }
 }
 
@@ -103,6 +137,12 @@ static void second_watch(CPUArchState *env, ram_addr_t ram, int accesses)
     if (*plain & accesses) {
         *plain &= ~accesses;
     }
+    env->spaces->revocations++;
+}
+
+static inline bool second_is_plain(CPUArchState *env, ram_addr_t ram, int access)
+{
+    return env->second_tlb->plain[UNKNOWN_PAGES + (ram >> TARGET_PAGE_BITS)] & access;
 }
 
 bool x86_second_tlb_find(CPUArchState *env, int mmu_idx, vaddr address, hwaddr *paddr, int *prot)
@@ -124,7 +164,8 @@ void x86_second_tlb_add(CPUArchState *env, int mmu_idx, vaddr address, hwaddr pa
     const bool is_large = size > TARGET_PAGE_SIZE;
     const int shift = is_large ? LARGE_PAGE_BITS : TARGET_PAGE_BITS;
     const uint64_t number = address >> shift, first_page = number << (shift - TARGET_PAGE_BITS);
-    X86Translation *set = second_set(tlb, number, is_large);
+    const uint64_t stamp = tlb->stamps[mmu_idx][upper_half(address)];
+    X86Translation *set = second_set(tlb, stamp, number, is_large);
 
     uc_icount_cost_if_often(env_cpu(env)->uc_icount, UC_COST_WALK);
     if (size > 1 << LARGE_PAGE_BITS) {
@@ -132,14 +173,13 @@ void x86_second_tlb_add(CPUArchState *env, int mmu_idx, vaddr address, hwaddr pa
     }
     tlb_note_half(env, mmu_idx, address);
     second_forget_page(env, mmu_idx, address);
-    if (second_is_valid(tlb, &set[0])) {
-        if (second_is_valid(tlb, &set[1])) {
+    if (second_is_valid(env, &set[0])) {
+        if (second_is_valid(env, &set[1])) {
             second_remove(env, &set[1], is_large);
         }
         set[1] = set[0];
     }
-    set[0] = (X86Translation){ number, tlb->stamps[mmu_idx][upper_half(address)], prot, paddr >> shift << (shift - TARGET_PAGE_BITS),
-                               .to_plain = -first_page };
+    set[0] = (X86Translation){ number, stamp, prot, paddr >> shift << (shift - TARGET_PAGE_BITS), .to_plain = -first_page };
 }
 
 /* Whether the guest finds ordinary RAM at these addresses, in one piece. */

@@ -89,7 +89,7 @@ static void smp_revoke(struct uc_struct *uc, uint64_t page, bool reads)
         }
         for (; modes != 0 && use->entries != 0; modes &= modes - 1) {
             for (i = 0; i < use->entries; i++) {
-                smp_restrict(&env_tlb(env)->table[ctz32(modes)][use->index[i]], page << 12, reads);
+                smp_restrict(&env_tlb(env)->f[ctz32(modes)].table[use->index[i]], page << 12, reads);
             }
             for (i = 0; i < CPU_VTLB_SIZE; i++) {
                 smp_restrict(&env_tlb(env)->d[ctz32(modes)].vtable[i], page << 12, reads);

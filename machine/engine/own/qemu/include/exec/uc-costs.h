@@ -87,6 +87,8 @@ enum {
     UC_COST_QUOTIENT = 6,
     /* A store to a page table that is in use, if that happens often. */
     UC_COST_TABLE_STORE = 2,
+    /* On top of that, it changes an entry that a kept space may have. */
+    UC_COST_KEPT_PAGE = 20,
     /* PAUSE leaves the engine's loop. */
     UC_COST_PAUSE = 30,
 

@@ -10,6 +10,8 @@ int direct_gen_code(TCGContext *s, TranslationBlock *tb);
 /* The TLB of fetches loses a page, or a half of the address space. */
 void direct_forget_page(CPUArchState *env, target_ulong page);
 void direct_forget_half(CPUArchState *env, bool upper);
+/* The present address space is about to be left. Ring 3 keeps the pages of its lower half. */
+void direct_leave_space(CPUArchState *env);
 /* No jump may lead to this block, or to any. */
 void direct_forget_block(CPUArchState *env, TranslationBlock *tb);
 void direct_forget_blocks(CPUArchState *env);
@@ -44,6 +46,7 @@ uint8_t *direct_emit_part(struct Block *part, uint8_t *start);
 #define direct_gen_code tcg_gen_code
 #define direct_forget_page(env, page) ((void)0)
 #define direct_forget_half(env, upper) ((void)0)
+#define direct_leave_space(env) ((void)0)
 #define direct_forget_block(env, tb) ((void)0)
 #define direct_forget_regions(env, tb) ((void)0)
 #define direct_forget_blocks(env) ((void)0)

@@ -16,6 +16,9 @@ enum {
     HITS_PER_REFILL = 127,
     REPEATED_HIT = 8,
     RECENT_PAGES = 256,
+    /* A stamp has the number of its space, which moves its sets, then its mode, and then a count. */
+    STAMP_MODE_SHIFT = 16,
+    STAMP_COUNT_SHIFT = 18,
     /* X86SecondTlb.plain begins with so many pages that never are. */
     UNKNOWN_PAGES = 1 << (LARGE_PAGE_BITS - 12),
     RAM_PAGES_MAX = 1 << 25,
@@ -23,7 +26,7 @@ enum {
 
 typedef struct X86Translation {
     uint64_t number; /* of the page, by its size */
-    uint64_t stamp; /* it is valid while this is X86SecondTlb.stamps of its mode, which is in the lowest two bits */
+    uint64_t stamp; /* it is valid while this is the stamp of its space and mode */
     uint32_t prot : 4;
     uint32_t frame : 28; /* the physical address, in small pages */
     /* These depend on the host. Added to the number of a small page, and to an address: */
@@ -33,7 +36,7 @@ typedef struct X86Translation {
 
 typedef struct X86SecondTlb {
     X86Translation sets[(1 << SMALL_SET_BITS) + (1 << LARGE_SET_BITS)][2]; /* the newer one first */
-    uint64_t stamps[NB_MMU_MODES][2]; /* by the half of the address space */
+    uint64_t stamps[NB_MMU_MODES][2]; /* by the half of the present address space */
     uint64_t flushes;
     int32_t hits_left;
     uint32_t recent[RECENT_PAGES]; /* by the lowest byte of their numbers */

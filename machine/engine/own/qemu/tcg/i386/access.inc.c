@@ -148,7 +148,13 @@ static void tcg_out_access(TCGContext *s, const Access *access, TCGReg addr, TCG
     const MemOp memop = get_memop(oi);
     const int rexw = TARGET_LONG_BITS == 64 ? P_REXW : 0;
     const int bytes = access->kind == ACCESS_ONE ? memop_size(memop) : 16, aligned = 1 << get_alignment_bits(memop);
-    const intptr_t table = offsetof(ArchCPU, neg.tlb.table[get_mmuidx(oi)]) - offsetof(ArchCPU, env);
+#ifdef TARGET_X86_64
+    const bool is_of_space = get_mmuidx(oi) == MMU_USER_IDX; /* see uc-spaces.inc.c */
+#else
+    const bool is_of_space = false;
+#endif
+    const intptr_t table = is_of_space ? 0 : offsetof(ArchCPU, neg.tlb.table[get_mmuidx(oi)]) - offsetof(ArchCPU, env);
+    const int base = is_of_space ? TCG_REG_RAX : TCG_AREG0, index = is_of_space ? -1 : TCG_REG_RAX;
     const int page = access->is_ld ? offsetof(CPUTLBEntry, addr_read) : offsetof(CPUTLBEntry, addr_write);
     tcg_insn_unit *miss;
 
@@ -164,15 +170,18 @@ static void tcg_out_access(TCGContext *s, const Access *access, TCGReg addr, TCG
     }
     tcg_out8(s, OPC_AND_EAX_Iz);
     tcg_out32(s, (CPU_TLB_SIZE - 1) << CPU_TLB_ENTRY_BITS);
+    if (is_of_space) {
+        tcg_out_modrm_offset(s, OPC_ADD_GvEv + P_REXW, TCG_REG_RAX, TCG_AREG0,
+                             TLB_MASK_TABLE_OFS(get_mmuidx(oi)) + offsetof(CPUTLBDescFast, table));
+    }
     /* The last byte's page: an access that crosses pages misses, as does one that is not aligned and must be. */
     tcg_out_modrm_offset(s, OPC_LEA + rexw, TCG_REG_RDI, addr, MAX(bytes - aligned, 0));
     tgen_arithi(s, ARITH_AND + rexw, TCG_REG_RDI, (target_long)TARGET_PAGE_MASK | (aligned - 1), 0);
-    tcg_out_modrm_sib_offset(s, OPC_CMP_GvEv + rexw, TCG_REG_RDI, TCG_AREG0, TCG_REG_RAX, 0, table + page);
+    tcg_out_modrm_sib_offset(s, OPC_CMP_GvEv + rexw, TCG_REG_RDI, base, index, 0, table + page);
     tcg_out_opc(s, tcg_uc_has_hookmem(s) ? OPC_JMP_long : OPC_JCC_long + JCC_JNE, 0, 0, 0);
     miss = s->code_ptr;
     s->code_ptr += 4;
-    tcg_out_modrm_sib_offset(s, OPC_MOVL_GvEv + P_REXW, TCG_REG_RAX, TCG_AREG0, TCG_REG_RAX, 0,
-                             table + offsetof(CPUTLBEntry, addend));
+    tcg_out_modrm_sib_offset(s, OPC_MOVL_GvEv + P_REXW, TCG_REG_RAX, base, index, 0, table + offsetof(CPUTLBEntry, addend));
     tcg_out_miss(s, access, addr, oi, miss);
     tcg_out_move(s, access, memop, TCG_REG_RAX, addr);
 }

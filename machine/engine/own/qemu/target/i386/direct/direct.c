@@ -21,6 +21,7 @@
 #include "exec/uc-costs.h"
 #include "exec/uc-writes.h"
 #include "exec/uc-second-tlb.h"
+#include "exec/uc-spaces.h"
 #include "tcg/tcg.h"
 #include "uc_priv.h"
 
@@ -92,8 +93,8 @@ X86CPU *direct_allocate(void)
     qemu_madvise(both, bytes, QEMU_MADV_HUGEPAGE);
     both->cpu.parent_obj.mapped_bytes = bytes;
     both->cpu.env.direct = &both->direct;
-    for (int i = 0; i < CONTEXTS * CODE_PAGES; i++) {
-        clear_page(&both->direct.pages[i % CONTEXTS], i / CONTEXTS);
+    for (int i = 0; i < ARRAY_SIZE(both->direct.kernel_pages); i++) {
+        code_pages_init(&both->direct.kernel_pages[i]);
     }
     for (int i = 0; i < 4; i++) {
         both->direct.exponents[false][i] = 0x7f8000007f800000;

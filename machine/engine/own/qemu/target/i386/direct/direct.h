@@ -30,9 +30,10 @@ typedef struct Frame {
     uint64_t regs[ARRAY_SIZE(unpinned)];
     uint64_t page; /* CPUX86State.code_page */
     uint64_t value; /* from one access of an instruction to the next */
-    uint32_t stand_in; /* the value of MXCSR_STAND_IN */
     uint64_t operand; /* see keep_operand() */
+    const void *table, *code_pages; /* of X86Copies */
     uint64_t pointers[112]; /* of groups */
+    uint32_t stand_in; /* the value of MXCSR_STAND_IN */
 } Frame;
 
 QEMU_BUILD_BUG_ON(sizeof(Frame) > TCG_STATIC_CALL_ARGS_SIZE + CPU_TEMP_BUF_NLONGS * sizeof(long));
@@ -51,17 +52,10 @@ typedef union Request {
     };
 } Request;
 
-enum { CODE_PAGES = 4096, TARGET_SET_BITS = 16, KEY_FLAGS_SHIFT = 64 - X86_DIRECT_FLAG_BITS };
+enum { TARGET_SET_BITS = 16, KEY_FLAGS_SHIFT = 64 - X86_DIRECT_FLAG_BITS };
 
 /* Blocks of each have their own CodePages. A kernel has another flag for its stack after SYSCALL than after an interrupt in ring 3. */
-typedef enum { IN_USER, IN_SYSTEM_CALL, IN_INTERRUPT, CONTEXTS } Context;
-
-/* Some pages of the TLB of fetches, for blocks with @flags. An empty entry has a page that belongs elsewhere. */
-typedef struct CodePages {
-    struct CodePage { uint64_t page, key; } entries[CODE_PAGES];
-    uint64_t used[2][CODE_PAGES / 64]; /* by pages of each half */
-    uint64_t flags;
-} QEMU_ALIGNED(64) CodePages;
+typedef enum { IN_SYSTEM_CALL, IN_INTERRUPT, IN_USER, CONTEXTS } Context;
 
 /* A known block. Its key is its flags and its address in RAM, so it is found again when its process comes back. */
 typedef struct Target {
@@ -142,7 +136,7 @@ typedef struct Arena {
 /* It lies behind its CPU, below 2 GiB: so code needs no register to address either. */
 typedef struct Direct {
     Target targets[1 << TARGET_SET_BITS][2];
-    CodePages pages[CONTEXTS];
+    CodePages kernel_pages[IN_USER];
     uint64_t buffer[4]; /* stands in for memory that is not plain RAM */
     uint64_t exponents[2][4], zeros[4];
     double double_one;

@@ -205,9 +205,17 @@ static int mode_of(bool is_user)
     return is_user ? MMU_USER_IDX : MMU_KNOSMAP_IDX;
 }
 
-static CPUTLBEntry *tlb_of(Block *b, bool is_user)
+/* A field of the entry that emit_tlb_place() has found with @reg. */
+#define TLB_ENTRY(b, is_user, reg, field) \
+    at(reg, ((is_user) ? 0 : (intptr_t)env_tlb((b)->env)->table[mode_of(false)]) + offsetof(CPUTLBEntry, field))
+
+/* Finds the entry for the address in T. Ring 3 has a table for each address space; @user_table says where the present one is. */
+static void emit_tlb_place(Block *b, bool is_user, int reg, Operand user_table)
 {
-    return env_tlb(b->env)->table[mode_of(is_user)];
+    emit_place(b, reg, T, CPU_TLB_SIZE, sizeof(CPUTLBEntry));
+    if (is_user) {
+        emit(b, X_ADD | WIDE, reg, user_table);
+    }
 }
 
 static uint8_t *begin_stub(Block *b)

@@ -204,13 +204,11 @@ static Operand reach_carefully(Block *b, const Insn *insn, const Access *access)
 /* Turns the address in T into the host's, if so many @bytes are plain RAM. */
 static void emit_lookup(Block *b, const Insn *insn, int bytes, bool writes)
 {
-    const CPUTLBEntry *tlb = tlb_of(b, b->is_user);
-
-    emit_place(b, A, T, CPU_TLB_SIZE, sizeof(*tlb));
-    emit(b, X_SUB | WIDE, T, FIELD_BY(A, tlb->plain_page[writes]));
+    emit_tlb_place(b, b->is_user, A, FRAME(table));
+    emit(b, X_SUB | WIDE, T, TLB_ENTRY(b, b->is_user, A, plain_page[writes]));
     compute(b, DO_CMP, WIDE, in(T), TARGET_PAGE_SIZE - bytes);
     give_up_if(b, insn, IF_A);
-    emit(b, X_ADD | WIDE, T, FIELD_BY(A, tlb->host_page));
+    emit(b, X_ADD | WIDE, T, TLB_ENTRY(b, b->is_user, A, host_page));
     if (b->builder) {
         resume_after_miss(b, bytes, writes);
     }

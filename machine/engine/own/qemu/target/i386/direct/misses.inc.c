@@ -8,6 +8,7 @@ static void emit_second_find(Block *b, bool is_large, uint8_t **hits)
     load(b, R_EDX, in(T));
     emit_with(b, X_SHIFT | WIDE, DO_SHR, in(R_EDX), is_large ? LARGE_PAGE_BITS : TARGET_PAGE_BITS, 1);
     emit_with(b, X_RORX | WIDE, R_ECX, in(R_EDX), bits, 1);
+    emit(b, X_ADD, R_ECX, in(R_ESI));
     emit_with(b, X_IMUL_BY, R_ECX, in(R_ECX), SET_STRIDE, 4);
     emit(b, X_ADD, R_ECX, in(R_EDX));
     compute(b, DO_AND, 0, in(R_ECX), (1 << bits) - 1);
@@ -97,7 +98,6 @@ static uint8_t *second_stub(Block *b, bool is_user, bool writes, const uint8_t *
 /* The lookup of a careful access. */
 static uint8_t *access_stub(Block *b, bool is_user, bool writes, const uint8_t *second, const uint8_t *slow)
 {
-    const CPUTLBEntry *tlb = tlb_of(b, is_user);
     uint8_t *miss = begin_stub(b), *misaligned, *stub;
 
     emit_short(b, X_POP, R_EDX);
@@ -114,14 +114,14 @@ static uint8_t *access_stub(Block *b, bool is_user, bool writes, const uint8_t *
     emit_with(b, X_RORX, R_ECX, in(A), 8 * offsetof(Request, access.misaligned), 1);
     emit(b, sized(X_TEST, 1), R_ECX, in(T));
     go(b, X_JCC | IF_NE, misaligned);
-    emit_place(b, R_ECX, T, CPU_TLB_SIZE, sizeof(*tlb));
+    emit_tlb_place(b, is_user, R_ECX, FIELD(env_tlb(b->env)->f[MMU_USER_IDX].table));
     load(b, R_EDX, in(T));
-    emit(b, X_SUB | WIDE, R_EDX, FIELD_BY(R_ECX, tlb->plain_page[writes]));
+    emit(b, X_SUB | WIDE, R_EDX, TLB_ENTRY(b, is_user, R_ECX, plain_page[writes]));
     compute(b, DO_CMP, WIDE, in(R_EDX), TARGET_PAGE_SIZE);
     go(b, X_JCC | IF_AE, miss);
     emit(b, X_CMP | WORD, R_EDX, in(A));
     go(b, X_JCC | IF_A, miss);
-    emit(b, X_ADD | WIDE, T, FIELD_BY(R_ECX, tlb->addend));
+    emit(b, X_ADD | WIDE, T, TLB_ENTRY(b, is_user, R_ECX, addend));
     emit_short(b, X_POP, R_EDX);
     emit_short(b, X_POP, R_ECX);
     emit_code(b, X_RET, 0);

@@ -140,7 +140,7 @@ static void emit_exit_code(Block *b, const Exit *exit)
     b->host_flags = exit->host_flags;
     memcpy(b->unsaved, exit->unsaved, sizeof(b->unsaved));
     if (exit->found) {
-        emit(b, X_ADD | WIDE, T, FIELD_BY(A, tlb_of(b, b->is_user)->plain_page[exit->writes]));
+        emit(b, X_ADD | WIDE, T, TLB_ENTRY(b, b->is_user, A, plain_page[exit->writes]));
         load_constant(b, A, TARGET_PAGE_SIZE - exit->bytes);
         go(b, X_CALL, b->stubs->try_second[b->is_user][exit->writes]);
         emit(b, X_TEST | WIDE, T, in(T));
@@ -201,14 +201,14 @@ static void emit_exits(Block *b)
 
 static void check_page(Block *b, const Insn *last, const Step *next)
 {
-    const struct CodePage *entry = pages_for(b->env, b->tb->flags)->entries;
+    const Context context = context_of(b->tb->flags);
 
     emit_offset(b, WIDE, take_t(b), &(Access){ PAGE, NONE }, next->page);
-    emit_place(b, A, T, CODE_PAGES, sizeof(*entry));
+    emit_page_place(b, context);
     b->host_flags = 0;
-    emit(b, X_CMP | WIDE, T, FIELD_BY(A, entry->page));
+    emit(b, X_CMP | WIDE, T, CODE_PAGE(b, context, page));
     add_exit(b, TO_PAGE, last, IF_NE, next->start);
-    emit_with(b, X_GROUP_1, DO_CMP, at(A, (intptr_t)&entry->key + 1), next->tb->page_addr[0] >> 8, 4);
+    compare_place_in_ram(b, context, next->tb->page_addr[0]);
     add_exit(b, TO_PAGE, last, IF_NE, next->start);
 }
 

@@ -72,6 +72,8 @@ static uint64_t enter(uint64_t block_flags, CPUX86State *env, Frame *frame, Requ
         frame->regs[i] = atomic_read(&env->regs[unpinned[i]]);
     }
     frame->page = env->code_page;
+    frame->table = x86_copies(env)->table;
+    frame->code_pages = x86_copies(env)->code_pages.entries;
     frame->overflow = (flags & CC_O) != 0;
     frame->flags = flags;
     frame->mxcsr = MXCSR_HOSTS;
@@ -79,8 +81,8 @@ static uint64_t enter(uint64_t block_flags, CPUX86State *env, Frame *frame, Requ
     env->direct->sampler.last = NULL;
     arm_sample(env);
     if (unlikely(pages->flags != block_flags)) {
-        clear_half(pages, false);
-        clear_half(pages, true);
+        code_pages_clear_half(pages, false);
+        code_pages_clear_half(pages, true);
         pages->flags = block_flags;
     }
     return 0;

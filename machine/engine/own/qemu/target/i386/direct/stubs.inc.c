@@ -102,7 +102,7 @@ static void emit_find_stubs(Block *b, Stubs *stubs)
     emit(b, X_GROUP_5, DO_JMP, FIELD_BY(A, b->env->direct->targets[0][0].code));
     for (Context context = 0; context < CONTEXTS; context++) {
         stubs->no_page[context] = begin_stub(b);
-        emit(b, X_ADD | WIDE, T, FIELD_BY(A, b->env->direct->pages[context].entries->page));
+        emit(b, X_ADD | WIDE, T, CODE_PAGE(b, context, page));
         go(b, X_JMP, with_address);
         stubs->chain[context] = chain_stub(b, context, with_jump);
     }

@@ -25,31 +25,39 @@ static bool may_cross(target_ulong pc)
     return ((pc ^ (pc + 14)) & TARGET_PAGE_MASK) != 0;
 }
 
-static void clear_page(CodePages *pages, size_t index)
+static Context context_of(uint32_t flags)
 {
-    pages->entries[index].page = (index ^ 1) << TARGET_PAGE_BITS;
+    return (flags & HF_CPL_MASK) == 3 ? IN_USER : flags & HF_SS32_MASK ? IN_SYSTEM_CALL : IN_INTERRUPT;
 }
 
-static void clear_half(CodePages *pages, bool upper)
+static CodePages *pages_in(CPUX86State *env, Context context)
 {
-    for (size_t i = 0; i < ARRAY_SIZE(pages->used[upper]); i++) {
-        for (uint64_t *used = &pages->used[upper][i]; *used; *used &= *used - 1) {
-            clear_page(pages, i * 64 + ctz64(*used));
-        }
-    }
+    return context == IN_USER ? &x86_copies(env)->code_pages : &env->direct->kernel_pages[context];
+}
+
+static CodePages *pages_for(CPUX86State *env, uint32_t flags)
+{
+    return pages_in(env, context_of(flags));
 }
 
 void direct_forget_page(CPUX86State *env, target_ulong page)
 {
-    for (int i = 0; env->direct && i < CONTEXTS; i++) {
-        clear_page(&env->direct->pages[i], (page >> TARGET_PAGE_BITS) % CODE_PAGES);
+    for (Context context = 0; env->direct && context < CONTEXTS; context++) {
+        code_pages_clear(pages_in(env, context), (page >> TARGET_PAGE_BITS) % CODE_PAGES);
     }
 }
 
 void direct_forget_half(CPUX86State *env, bool upper)
 {
-    for (int i = 0; env->direct && i < CONTEXTS; i++) {
-        clear_half(&env->direct->pages[i], upper);
+    for (Context context = 0; env->direct && context < CONTEXTS; context++) {
+        code_pages_clear_half(pages_in(env, context), upper);
+    }
+}
+
+void direct_leave_space(CPUX86State *env)
+{
+    for (Context context = 0; env->direct && context < CONTEXTS; context++) {
+        code_pages_clear_half(pages_in(env, context), context == IN_USER);
     }
 }
 
@@ -77,16 +85,6 @@ void direct_forget_blocks(CPUX86State *env)
     }
 }
 
-static Context context_of(uint32_t flags)
-{
-    return (flags & HF_CPL_MASK) == 3 ? IN_USER : flags & HF_SS32_MASK ? IN_SYSTEM_CALL : IN_INTERRUPT;
-}
-
-static CodePages *pages_for(CPUX86State *env, uint32_t flags)
-{
-    return &env->direct->pages[context_of(flags)];
-}
-
 static void add_page(CodePages *pages, target_ulong pc, uint64_t key)
 {
     const size_t index = (pc >> TARGET_PAGE_BITS) % CODE_PAGES;
@@ -95,15 +93,37 @@ static void add_page(CodePages *pages, target_ulong pc, uint64_t key)
     pages->used[upper_half(pc)][index / 64] |= UINT64_C(1) << index % 64;
 }
 
+/* A field of the entry that emit_page_place() has found. */
+#define CODE_PAGE(b, context, field) \
+    at(A, ((context) == IN_USER ? 0 : (intptr_t)pages_in((b)->env, context)->entries) + offsetof(struct CodePage, field))
+
+/* Finds the entry for the address in T, with A. */
+static void emit_page_place(Block *b, Context context)
+{
+    emit_place(b, A, T, CODE_PAGES, sizeof(struct CodePage));
+    if (context == IN_USER) {
+        emit(b, X_ADD | WIDE, A, FRAME(code_pages));
+    }
+}
+
+/* Of that entry. */
+static void compare_place_in_ram(Block *b, Context context, tb_page_addr_t ram)
+{
+    Operand bits_8_to_39 = CODE_PAGE(b, context, key);
+
+    bits_8_to_39.displacement++;
+    emit_with(b, X_GROUP_1, DO_CMP, bits_8_to_39, ram >> 8, 4);
+}
+
 /* Goes on if the page in T has this place in @ram. */
 static void emit_page_check(Block *b, tb_page_addr_t ram, const uint8_t *otherwise)
 {
-    const struct CodePage *entry = pages_for(b->env, b->tb->flags)->entries;
+    const Context context = context_of(b->tb->flags);
 
-    emit_place(b, A, T, CODE_PAGES, sizeof(*entry));
-    emit(b, X_CMP | WIDE, T, FIELD_BY(A, entry->page));
+    emit_page_place(b, context);
+    emit(b, X_CMP | WIDE, T, CODE_PAGE(b, context, page));
     go(b, X_JCC | IF_NE, otherwise);
-    emit_with(b, X_GROUP_1, DO_CMP, at(A, (intptr_t)&entry->key + 1), ram >> 8, 4); /* bits 8 to 39 */
+    compare_place_in_ram(b, context, ram);
     go(b, X_JCC | IF_NE, otherwise);
 }
 
@@ -167,15 +187,14 @@ static void *find_target(CPUX86State *env, uintptr_t jump)
 /* Jumps to the block at the address in T. */
 static void emit_find(Block *b, Context context)
 {
-    const struct CodePage *entry = b->env->direct->pages[context].entries;
     const Target *target = b->env->direct->targets[0];
 
-    emit_place(b, A, T, CODE_PAGES, sizeof(*entry));
-    emit(b, X_SUB | WIDE, T, FIELD_BY(A, entry->page));
+    emit_page_place(b, context);
+    emit(b, X_SUB | WIDE, T, CODE_PAGE(b, context, page));
     compute(b, DO_CMP, WIDE, in(T), TARGET_PAGE_SIZE);
     go(b, X_JCC | IF_AE, b->stubs->no_page[context]);
-    emit(b, X_ADD | WIDE, T, FIELD_BY(A, entry->key));
-    load(b, A, FIELD_BY(A, entry->page));
+    emit(b, X_ADD | WIDE, T, CODE_PAGE(b, context, key));
+    load(b, A, CODE_PAGE(b, context, page));
     store(b, FRAME(page), A);
     emit_with(b, X_IMUL_BY, A, in(T), TB_JMP_HASH, 4);
     emit_with(b, X_SHIFT, DO_SHR, in(A), 32 - TARGET_SET_BITS, 1);

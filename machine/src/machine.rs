@@ -118,6 +118,9 @@ impl Machine {
                     if definition.is_version_3() {
                         all.iter().for_each(X86_64::hook_hypervisor);
                     }
+                    if definition.is_version_4() {
+                        all.iter().for_each(X86_64::add_aes);
+                    }
                     match count {
                         1 => Processor::X86_64(all.remove(0)),
                         _ => several(Group::new(all.into_iter().map(Vcpu::X86))),

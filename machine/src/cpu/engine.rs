@@ -266,7 +266,13 @@ impl Engine {
         self.handle.control(ControlType::TB_FLUSH);
     }
 
-    /// Whether further blocks become portable code `only`, as on a host without x86-64-v3. No digest may show that, either.
+    /// Whether further direct blocks are those of a host without x86-64-v3. No digest may show that, either.
+    pub(crate) fn set_narrow(&mut self, narrow: bool) {
+        // SAFETY: the engine is open, and has its CPU.
+        unsafe { sys::uc_narrow(self.handle.pointer(), narrow) };
+    }
+
+    /// Whether further blocks become portable code `only`, as on an arm64 host. No digest may show that, either.
     pub fn set_portable(&mut self, only: bool) {
         // SAFETY: the engine is open, and has its CPU.
         unsafe { sys::uc_portable(self.handle.pointer(), only) };

@@ -1,5 +1,10 @@
 //! The features of this host's processor that the engine uses.
 
+use crate::CpuModel;
+
+/// What direct blocks need for the instructions of x86-64-v3.
+const V3: &str = "avx avx2 bmi1 bmi2 f16c fma lzcnt movbe";
+
 /// The architecture of this host, and which extensions of it the engine uses: with others it computes the same, at another
 /// speed.
 #[must_use]
@@ -13,10 +18,32 @@ pub fn host_processor() -> Vec<&'static str> {
 #[must_use]
 pub fn host_lacks_for_v3() -> Vec<&'static str> {
     let (wanted, found) = (
-        "aes avx avx2 bmi1 bmi2 f16c fma lzcnt movbe pclmulqdq",
+        ["aes"].into_iter().chain(V3.split(' ')).chain(["pclmulqdq"]),
         host_processor(),
     );
-    wanted.split(' ').filter(|name| !found.contains(name)).collect()
+    wanted.filter(|name| !found.contains(name)).collect()
+}
+
+/// The model whose programs run fastest on a host with these extensions, as [`host_processor`] names them.
+#[doc(hidden)]
+#[must_use]
+pub fn fastest_model(extensions: &[&str]) -> CpuModel {
+    match V3.split(' ').all(|name| extensions.contains(&name)) {
+        true => CpuModel::V3,
+        false => CpuModel::V2,
+    }
+}
+
+/// Whether this host has x86-64-v2, and so direct blocks.
+#[doc(hidden)]
+#[must_use]
+pub fn host_has_v2() -> bool {
+    #[cfg(target_arch = "x86_64")]
+    return is_x86_feature_detected!("ssse3")
+        && is_x86_feature_detected!("sse4.2")
+        && is_x86_feature_detected!("popcnt");
+    #[cfg(not(target_arch = "x86_64"))]
+    false
 }
 
 #[cfg(target_arch = "x86_64")]

@@ -35,6 +35,12 @@ pub(super) fn choose_v3(handle: Handle, signature: u32) {
     unsafe { sys::uc_x86_v3(handle.pointer(), signature) };
 }
 
+/// After [`hook_board`]: the CPU has AES and PCLMULQDQ.
+pub(super) fn add_aes(handle: Handle) {
+    // SAFETY: the engine is open, and one for x86.
+    unsafe { sys::uc_x86_aes(handle.pointer()) };
+}
+
 /// After [`hook_chipset`]: the environment also has the MSRs of a hypervisor.
 pub(super) fn hook_hypervisor(handle: Handle) {
     // SAFETY: the engine is open, and one for x86.

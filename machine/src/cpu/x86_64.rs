@@ -132,7 +132,7 @@ const DATA_SEGMENT: u64 = 0x9300;
 /// The instructions that a PC's vCPUs have. Every host computes the same with either model.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CpuModel {
-    /// Up to SSE4.2 and POPCNT.
+    /// Up to SSE4.2 and POPCNT. Hardware version 4 adds AES and PCLMULQDQ.
     #[default]
     #[serde(rename = "x86-64-v2")]
     V2,
@@ -191,6 +191,11 @@ impl X86_64 {
         };
         cpu.reset();
         cpu
+    }
+
+    /// It has AES and PCLMULQDQ, whatever its model is. Call this before its first run.
+    pub(crate) fn add_aes(&self) {
+        ports::add_aes(self.engine.handle);
     }
 
     /// Its chipset also has the MSRs of a hypervisor. Call this before its first run.

@@ -27,7 +27,13 @@ pub struct Disturbance {
 }
 
 impl Machine {
-    /// Makes the engine translate as it does on a host without x86-64-v3. A [`Disturbance`] does so at half of its stops.
+    /// Makes the engine's direct blocks those of a host without x86-64-v3. A [`Disturbance`] does so at half of its stops.
+    #[doc(hidden)]
+    pub fn use_narrow_blocks(&mut self) {
+        self.cpu.flush(|engine| engine.set_narrow(true));
+    }
+
+    /// Makes the engine translate as it does on a host without direct blocks. A [`Disturbance`] does so at half of its stops.
     #[doc(hidden)]
     pub fn use_portable_code(&mut self) {
         self.cpu.flush(|engine| engine.set_portable(true));
@@ -77,6 +83,7 @@ impl Machine {
         self.system.stop_at = self.cpu.control().position() + 1 + random % disturbance.stop_every;
         self.cpu.flush(|engine| engine.set_portable(random >> 31 == 0));
         self.cpu.flush(|engine| engine.set_eager(random >> 30 & 1 == 0));
+        self.cpu.flush(|engine| engine.set_narrow(random >> 29 & 1 == 0));
         if disturbance.flush != Flush::Nothing && random % 7 == 0 {
             self.cpu.flush(Engine::flush_translations);
         }

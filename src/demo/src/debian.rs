@@ -3,6 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
+use machine::CpuModel;
 use quorate_guest::files::images::GuestFiles;
 use quorate_guest::files::solo::{STEP_NS, Solo, SoloError};
 use quorate_guest::settings::{Cluster, ConfigError, PC_CPU, PC_HARDWARE};
@@ -322,6 +323,18 @@ impl Debian {
         }
         cluster.guest.hardware = cluster.guest.hardware.and(Some(hardware));
         cluster.guest.choices.is_version_4 &= hardware == 4;
+        self.boot(&cluster, &GuestFiles::open(&cluster)?, &mut |_, _| {})
+    }
+
+    /// As [`Debian::solo`] for a PC with one vCPU of this `model`.
+    ///
+    /// # Errors
+    /// It does not boot.
+    #[doc(hidden)]
+    pub fn solo_with_cpu(&self, second_disk: &Path, model: CpuModel) -> Result<Solo, DebianError> {
+        let mut cluster = self.solo_cluster(&format!("[[guest.disk]]\nimage = {second_disk:?}\nraw = true\n"))?;
+        cluster.guest.cpu = Some(model).filter(|it| *it != CpuModel::default());
+        cluster.guest.pc.iter_mut().for_each(|pc| pc.cpu = model);
         self.boot(&cluster, &GuestFiles::open(&cluster)?, &mut |_, _| {})
     }
 

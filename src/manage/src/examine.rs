@@ -11,6 +11,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
 
+use machine::CpuModel;
 use quorate_guest::settings::{Cluster, Guest, Store};
 use quorate_host::mounts::FileSystem;
 use quorate_host::space::Space;
@@ -193,31 +194,46 @@ pub fn processor(job: Job<'_>) -> Finding {
 }
 
 fn judge_processor(job: Job<'_>, processor: &Processor) -> Finding {
-    let Processor { lacks, .. } = processor;
+    const AS_HOST: &str = "if this host is a virtual machine, give it the CPU type \"host\"";
+    const LIGHTLY: &str = "make this host the witness, or keep the guest's load light";
     let tls = match processor.has_portable_tls {
         true => format!("; TLS uses portable code, which needs none of {}", tls::INSTRUCTIONS),
         false => String::new(),
     };
     let found = format!("{}, {} cores", processor.architecture, probes::cores());
+    let (for_encryption, for_v3): (Vec<&str>, Vec<&str>) =
+        processor.lacks.iter().partition(|it| ["aes", "pclmulqdq"].contains(it));
+    let fastest = if for_v3.is_empty() { CpuModel::V3 } else { CpuModel::V2 };
     let (model, runs_pc) = match job.guest() {
-        Some(guest) => (guest.cpu.unwrap_or_default(), guest.board == "pc-x86-64"),
-        None => (machine::CpuModel::V3, job.has_node()),
+        Some(guest) => (guest.cpu.unwrap_or_default(), guest.is_pc()),
+        None => (fastest, job.has_node()),
     };
     let slowly =
-        format!("a PC guest with {model} computes the same here, but far slower, and the slowest hosts set the pace");
-    let (found, remedy) = match lacks.is_empty() {
+        |what: &str| format!("{what} computes the same here, but far slower, and the slowest hosts set the pace{tls}");
+    let (found, remedy) = match processor.has_v2 {
         _ if !runs_pc => return Finding::good("processor", found + &tls),
-        true => return Finding::good("processor", format!("{found}; has {model}, AES and PCLMULQDQ{tls}")),
-        false if processor.architecture == "x86_64" => (
-            format!("lacks {}: {slowly}{tls}", lacks.join(", ")),
-            "if this host is a virtual machine, give it the CPU type \"host\"; otherwise make it the witness, or keep the guest's load light",
-        ),
+        false if processor.architecture != "x86_64" => {
+            (format!("{found}: {}", slowly("a PC guest")), LIGHTLY.to_owned())
+        }
         false => (
-            format!("{found}: {slowly}{tls}"),
-            "make this host the witness, or keep the guest's load light",
+            format!("lacks x86-64-v2: {}", slowly("a PC guest")),
+            format!("{AS_HOST}; otherwise {LIGHTLY}"),
         ),
+        true if model == CpuModel::V3 && fastest != model => (
+            format!("lacks {}: {}", for_v3.join(", "), slowly("a PC guest with x86-64-v3")),
+            format!("{AS_HOST}; otherwise turn the guest off, and set cpu = \"x86-64-v2\" with `quorate config edit`"),
+        ),
+        true if !for_encryption.is_empty() => (
+            format!(
+                "lacks {}: {}",
+                for_encryption.join(", "),
+                slowly("a PC guest's encryption")
+            ),
+            format!("{AS_HOST}; otherwise {LIGHTLY}"),
+        ),
+        true => return Finding::good("processor", format!("{found}; has {model}, AES and PCLMULQDQ{tls}")),
     };
-    Finding::new("processor", found, Verdict::Look, remedy)
+    Finding::new("processor", found, Verdict::Look, &remedy)
 }
 
 /// Says something only if the host has too few.

@@ -3,6 +3,7 @@
 pub mod built_in;
 pub mod guest;
 pub mod network;
+mod processor;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -151,7 +152,8 @@ pub fn init(arguments: &NewMachine) -> Result<(), Failure> {
     let (nodes, keys) = new_nodes(&peers)?;
     let hosts: Vec<IpAddr> = peers.iter().map(|(_, peer)| peer.ip()).collect();
     let network = arguments.network.spec(&hosts)?;
-    let (guest, _unpacked) = arguments.guest.keys(arguments.network.nics())?;
+    let small_host = || processor::small_host(&peers, &here, arguments.ssh.as_ref());
+    let (guest, _unpacked) = arguments.guest.keys(arguments.network.nics(), small_host)?;
     let spec = MachineSpec {
         machine: arguments.name.clone(),
         nodes,

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::{self, BufRead, BufReader, Write};
+use std::net::IpAddr;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -56,6 +57,16 @@ impl Ssh {
         })?;
         let command = command_id(options);
         Ok(Ssh { command, no_start })
+    }
+
+    /// What the host at `address` says of its processor. `None`: it does not answer, which its `join` will report.
+    pub(crate) fn cpuinfo(address: IpAddr) -> Option<String> {
+        let mut ssh = Command::new("ssh");
+        ssh.args(OPTIONS)
+            .arg(address.to_string())
+            .arg("head -c 8192 /proc/cpuinfo");
+        let output = ssh.stdin(Stdio::null()).output().ok()?;
+        Some(String::from_utf8_lossy(&output.stdout).into_owned())
     }
 
     /// Keeps the invitations beside the settings in `file`.

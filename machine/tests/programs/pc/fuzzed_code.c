@@ -13,6 +13,8 @@ volatile struct {
 
 struct tables { u64 root[512], pointers[512], directory[512], low[512], arena[512]; };
 #define TABLES ((volatile struct tables *)0x80000)
+// A second address space has the data elsewhere. Its page for the table leads to that of the first space.
+#define OTHER_TABLES ((volatile struct tables *)0x90000)
 #define STATE ((volatile struct { u64 ticks, exceptions, hash, place, segment, least; } *)0x85000)
 
 #define FAULTS_AT ((volatile u8 *)0x86000)
@@ -83,22 +85,21 @@ static void make_memory(void)
     }
 }
 
-static void make_tables(void)
+static void make_tables(volatile struct tables *tables, u32 rotation)
 {
-    TABLES->root[0] = (u64)TABLES->pointers | OPEN;
-    TABLES->pointers[0] = (u64)TABLES->directory | OPEN;
-    TABLES->directory[0] = (u64)TABLES->low | PRESENT | WRITABLE;
-    TABLES->directory[1] = (u64)TABLES->arena | OPEN;
-    TABLES->directory[2] = LARGE_PAGE | LARGE | OPEN;
+    tables->root[0] = (u64)tables->pointers | OPEN;
+    tables->pointers[0] = (u64)tables->directory | OPEN;
+    tables->directory[0] = (u64)tables->low | PRESENT | WRITABLE;
+    tables->directory[1] = (u64)tables->arena | OPEN;
+    tables->directory[2] = LARGE_PAGE | LARGE | OPEN;
     for (u32 page = 0; page < 16; page++) {
-        TABLES->low[0x80 + page] = (0x80 + page) << 12 | OPEN;
-        TABLES->low[0xf0 + page] = (0xf0 + page) << 12 | OPEN;
+        tables->low[0x80 + page] = (0x80 + page) << 12 | OPEN;
+        tables->low[0xf0 + page] = (0xf0 + page) << 12 | OPEN;
     }
-    // Three pages of code, the counters of loops, and this table itself.
-    for (u32 page = 0; page < 4; page++) TABLES->arena[page] = (CODE + (page << 12)) | OPEN;
-    TABLES->arena[4] = (u64)TABLES->arena | OPEN;
-    for (u32 page = 16; page < 512; page++) TABLES->arena[page] = plan.pages[(page - 16) % 32];
-    WRITE(cr3, TABLES->root);
+    // Three pages of code, the counters of loops, and the table.
+    for (u32 page = 0; page < 4; page++) tables->arena[page] = (CODE + (page << 12)) | OPEN;
+    tables->arena[4] = (u64)TABLES->arena | OPEN;
+    for (u32 page = 16; page < 512; page++) tables->arena[page] = plan.pages[(page - 16 + rotation) % 32];
 }
 
 int main(void)
@@ -123,7 +124,9 @@ int main(void)
     __asm__ volatile("cpuid" : "+a"(leaf), "+c"(features) : : "rbx", "rdx");
     if (features >> 28 & 1) enable_avx();
     make_memory();
-    make_tables();
+    make_tables(TABLES, 0);
+    make_tables(OTHER_TABLES, 1);
+    WRITE(cr3, TABLES->root);
     WRITE(cr0, READ(cr0) | plan.cr0);
     WRITE(cr4, READ(cr4) ^ plan.cr4);
     for (int at = 0; at < 8; at++) first.pointers[at] = DATA + at * 0x2000 + (at & 1 ? 0xf80 : 0x400);

@@ -20,7 +20,9 @@ const FSYNCS_WITHIN: Duration = Duration::from_secs(1);
 
 pub(super) struct Processor {
     pub architecture: &'static str,
-    /// The instructions without which a PC's code does not run directly.
+    /// Without that, none of a PC's code runs directly.
+    pub has_v2: bool,
+    /// The instructions of the model x86-64-v3 that the host would emulate.
     pub lacks: Vec<&'static str>,
     pub has_portable_tls: bool,
 }
@@ -29,6 +31,7 @@ impl Processor {
     pub(super) fn of_this_host() -> Processor {
         Processor {
             architecture: std::env::consts::ARCH,
+            has_v2: machine::host_has_v2(),
             lacks: machine::host_lacks_for_v3(),
             has_portable_tls: quorate_host::tls::is_portable(),
         }

@@ -28,6 +28,7 @@ fn a_small_processor_matters_only_to_a_pc() {
     let (pc, firmware) = (pc(1024, 2), crate::sample::shared().cluster().unwrap().guest);
     let with = |architecture, lacks: &[&'static str]| Processor {
         architecture,
+        has_v2: architecture == "x86_64",
         lacks: lacks.to_vec(),
         has_portable_tls: true,
     };
@@ -39,7 +40,14 @@ fn a_small_processor_matters_only_to_a_pc() {
     is(
         judge_processor(node(&pc), &celeron),
         Verdict::Look,
-        "lacks avx, avx2|x86-64-v3|CPU type \"host\"",
+        "lacks avx, avx2|x86-64-v3|CPU type \"host\"|cpu = \"x86-64-v2\"",
+    );
+    is(judge_processor(Job::Any, &celeron), Verdict::Good, "has x86-64-v2");
+    let proxmox = with("x86_64", &["avx", "pclmulqdq"]);
+    is(
+        judge_processor(Job::Any, &proxmox),
+        Verdict::Look,
+        "lacks pclmulqdq|encryption",
     );
     is(judge_processor(Job::Any, &pi), Verdict::Look, "aarch64|slower|witness");
     is(

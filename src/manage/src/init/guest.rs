@@ -27,7 +27,12 @@ pub struct NewGuest {
 
 impl NewGuest {
     /// `[guest]` with absolute paths for a machine with so many `nics`, and the image, so that it stays unpacked.
-    pub fn keys(&self, nics: usize) -> Result<(Table, Option<Slice>), Failure> {
+    /// `small_host` names a node whose host has no x86-64-v3.
+    pub fn keys<'a>(
+        &self,
+        nics: usize,
+        small_host: impl FnOnce() -> Option<&'a str>,
+    ) -> Result<(Table, Option<Slice>), Failure> {
         let unpacked = self
             .image
             .as_deref()
@@ -60,7 +65,14 @@ impl NewGuest {
             all.extend(ssh_keys(given).map_err(at("--ssh-key"))?);
             told.insert("ssh_keys".to_owned(), all.into());
         }
+        let has_chosen_cpu = self.image.is_none() && keys.contains_key("cpu");
         complete_pc(&mut keys);
+        if let Some(cpu) = keys.get_mut("cpu").filter(|_| !has_chosen_cpu)
+            && let Some(node) = small_host()
+        {
+            *cpu = machine::CpuModel::V2.to_string().into();
+            super::processor::tell_of(node);
+        }
         keys.entry("on_power_off").or_insert("start-after-outage".into());
         Ok((keys, unpacked))
     }

@@ -15,6 +15,8 @@ const COUNTERS: u32 = CODE + 0x3000;
 const TABLE: u32 = CODE + 0x4000;
 const TABLE_FRAME: u64 = 0x8_4000;
 const STATE: u64 = 0x8_5000;
+/// In these bits of their addresses.
+const ROOTS_DIFFER: u32 = 0x1_0000;
 const DATA: u32 = 0x21_0000;
 const LARGE_PAGE: u32 = 0x40_0000;
 
@@ -88,18 +90,24 @@ fn system(choice: u8, value: u16) -> Vec<Piece> {
     let loading = |bytes: &[u8]| vec![push.clone(), plain(&[bytes]), plain(&[&[0x58]])];
     let one = |bytes: &[u8]| vec![plain(&[bytes])];
     match choice % 10 {
-        0 => one(&[0x0f, 0x20, 0xd8, 0x0f, 0x22, 0xd8]), // CR3 is loaded again
-        1 => one(&[0x0f, 0x05]),                         // syscall
-        2 => one(&[0xcd, 33, 0x90]),                     // to the other segment
-        3 | 4 => loading(&[0x0f, 0xae, 0x14, 0x24]),     // ldmxcsr
-        5 => loading(&[0xd9, 0x2c, 0x24]),               // fldcw
-        6 => one(&[0xdb, 0xe3]),                         // fninit
-        7 => one(&[0x9b; 8]),                            // so many FWAITs move the x87 into the host's
+        // CR3 is loaded again, or gets the other root.
+        0 => one(&[
+            &[0x0f, 0x20, 0xd8, 0x35][..],
+            &(u32::from(value & 1) * ROOTS_DIFFER).to_le_bytes(),
+            &[0x0f, 0x22, 0xd8],
+        ]
+        .concat()),
+        1 => one(&[0x0f, 0x05]),                     // syscall
+        2 => one(&[0xcd, 33, 0x90]),                 // to the other segment
+        3 | 4 => loading(&[0x0f, 0xae, 0x14, 0x24]), // ldmxcsr
+        5 => loading(&[0xd9, 0x2c, 0x24]),           // fldcw
+        6 => one(&[0xdb, 0xe3]),                     // fninit
+        7 => one(&[0x9b; 8]),                        // so many FWAITs move the x87 into the host's
         8 => vec![
             plain(&[&[0x68], &(u32::from(value) << 3 | 0x200).to_le_bytes()]),
             plain(&[&[0x9d]]),
         ], // popf
-        _ => one(&[0xc5, 0xf8, 0x77]),                   // vzeroupper
+        _ => one(&[0xc5, 0xf8, 0x77]),               // vzeroupper
     }
 }
 
@@ -211,12 +219,14 @@ pub fn compare(program: &Definition, data: &[u8]) -> Reached {
         if has(4) && has(5) { CpuModel::V2 } else { CpuModel::V3 },
     );
     let mut machines = [(); 3].map(|()| Machine::with_code_buffer(&definition, Some(32)).unwrap());
-    if has(6) && has(7) {
-        machines.iter_mut().for_each(|it| it.set_revision(Revision::First));
+    if has(7) {
+        let revision = if has(6) { Revision::First } else { Revision::Second };
+        machines.iter_mut().for_each(|it| it.set_revision(revision));
     }
     let [portable, direct, regions] = &mut machines;
     portable.use_portable_code();
     regions.make_regions_eagerly();
+    [&mut *direct, &mut *regions][usize::from(seed & 1)].use_narrow_blocks();
     for (number, ticks) in ENTRY_TICKS.into_iter().enumerate() {
         let entry = entry(portable, Vec::new(), ticks, 4 * ticks);
         let expected = (

@@ -168,6 +168,8 @@ fn cases(rounds: usize, values: &mut Values) -> Vec<Case> {
 #[derive(Debug, Default)]
 pub struct Made {
     blocks: u64,
+    /// As on a host without x86-64-v3.
+    narrow_blocks: u64,
     pub regions: u64,
 }
 
@@ -181,20 +183,22 @@ pub fn assert_equal(model: CpuModel, cases: &[Case], is_eager: bool) -> Option<M
     let (mut made, mut differences) = (Made::default(), 0);
     for cases in cases.chunks(CASES_MAX) {
         let definition = with_cases(&program, cases.iter().map(|case| &case.before));
-        let mut machines = [(); 2].map(|()| Machine::new(&definition).unwrap());
+        let mut machines = [(); 3].map(|()| Machine::new(&definition).unwrap());
         if is_eager {
-            machines[0].make_regions_eagerly();
+            machines.iter_mut().for_each(Machine::make_regions_eagerly);
         }
         machines[1].use_portable_code();
-        let [direct, portable] = machines
+        machines[2].use_narrow_blocks();
+        let [direct, portable, narrow] = machines
             .each_mut()
             .map(|machine| in_guest(machine, cases.len(), |_| ()));
-        for ((case, direct), portable) in cases.iter().zip(direct).zip(portable).filter(|((_, a), b)| a != b) {
+        let results = cases.iter().cycle().zip(direct.iter().chain(&narrow));
+        for ((case, direct), portable) in results.zip(portable.iter().cycle()).filter(|((_, a), b)| a != b) {
             differences += 1;
             let codes: Vec<Code> = case.instructions.iter().map(Instruction::code).collect();
             println!("{codes:?} {:02x?}", case.bytes);
             for (name, offset, bytes) in state::fields() {
-                let [before, direct, portable] = [&case.before, &direct, &portable].map(|it| it.get(offset, bytes));
+                let [before, direct, portable] = [&case.before, direct, portable].map(|it| it.get(offset, bytes));
                 if direct != portable {
                     println!("  {name}: {before:x} became {direct:x}, not {portable:x}");
                 }
@@ -202,10 +206,12 @@ pub fn assert_equal(model: CpuModel, cases: &[Case], is_eager: bool) -> Option<M
         }
         made.blocks += machines[0].direct_blocks() - machines[1].direct_blocks();
         made.regions += machines[0].direct_regions();
-        assert!(differences > 0 || machines[0].current_digest() == machines[1].current_digest());
+        made.narrow_blocks += machines[2].direct_blocks() - machines[1].direct_blocks();
+        let [direct, portable, narrow] = machines.each_mut().map(Machine::current_digest);
+        assert!(differences > 0 || (direct == portable && narrow == portable));
     }
     println!("{} cases, {made:?}", cases.len());
-    assert!(made.blocks > cases.len() as u64 / 2);
+    assert!(made.blocks > cases.len() as u64 / 2 && made.narrow_blocks > made.blocks / 4);
     assert_eq!(differences, 0);
     Some(made)
 }

@@ -146,6 +146,59 @@ static Real fuse(RealUnit *unit, Real a, Real b, Real c, bool negates, bool subt
     return sum;
 }
 
+#ifndef __FP_FAST_FMA
+/* The sum of @a and @b is the result plus @error, exactly (Knuth). */
+static inline double exact_sum(double a, double b, double *error)
+{
+    const double sum = a + b, of_b = sum - a;
+
+    *error = (a - (sum - of_b)) + (b - of_b);
+    return sum;
+}
+
+/* An inexact sum gets an odd last digit, so that a further rounding to fewer digits is right. */
+static inline double odd_sum(double a, double b)
+{
+    double error;
+    const uint64_t bits = of_double(exact_sum(a, b, &error), 64);
+
+    return as_double(error == 0 || (bits & 1) ? bits : bits + ((bits ^ of_double(error, 64)) >> 63 ? -1 : 1), 64);
+}
+
+/* The upper 26 digits (Veltkamp). */
+static inline double upper_digits(double a)
+{
+    const double scaled = a * 0x8000001p0;
+
+    return scaled - (scaled - a);
+}
+#endif
+
+/* @a * @b + @c, for a rounding to @bits. Without the host's own instruction, by the method of Boldo and Melquiond. */
+static inline double fuse_on_host(double a, double b, double c, int bits)
+{
+#ifdef __FP_FAST_FMA
+    return bits == 32 ? __builtin_fmaf(a, b, c) : __builtin_fma(a, b, c);
+#else
+    const double product = a * b, a1 = upper_digits(a), a0 = a - a1, b1 = upper_digits(b), b0 = b - b1;
+    double error, sum;
+
+    if (bits == 32) {
+        return odd_sum(product, c);
+    }
+    sum = exact_sum(c, product, &error);
+    return sum + odd_sum(error, a1 * b1 - product + a1 * b0 + a0 * b1 + a0 * b0);
+#endif
+}
+
+/* Whether it is 0, or so near to 1 that no step of fuse_on_host() overflows or underflows, nor its result. */
+INLINE bool is_moderate(uint64_t value, int bits)
+{
+    const uint64_t distance = (bits == 32 ? 30 : 300) * least_normal(bits);
+
+    return magnitude(value, bits) == 0 || magnitude(value, bits) - (of_double(1, bits) - distance) < 2 * distance;
+}
+
 void x86_fma(CPUX86State *env, int opcode, bool w, bool l, ZMMReg *reg, const ZMMReg *vvvv, const ZMMReg *rm, uintptr_t ra)
 {
     const ZMMReg *const orders[3][3] = { { reg, rm, vvvv }, { vvvv, reg, rm }, { vvvv, rm, reg } }; /* 132, 213, 231 */
@@ -156,11 +209,20 @@ void x86_fma(CPUX86State *env, int opcode, bool w, bool l, ZMMReg *reg, const ZM
     int flags = 0;
 
     for (int i = 0; i < count; i++) {
-        const Real a = operand(env, get(from[0], bits, i), bits), b = operand(env, get(from[1], bits, i), bits),
-                   c = operand(env, get(from[2], bits, i), bits);
-        RealUnit unit = unit_of(env);
+        const uint64_t a = get(from[0], bits, i), b = get(from[1], bits, i), c = get(from[2], bits, i);
+        const bool negates = !alternates && (opcode & 4), subtracts = alternates ? ~(opcode ^ i) & 1 : opcode & 2;
+        RealUnit unit;
 
-        values[i] = result(&unit, fuse(&unit, a, b, c, !alternates && (opcode & 4), alternates ? ~(opcode ^ i) & 1 : opcode & 2), bits);
+        if (may_round(env) && is_moderate(a, bits) && is_moderate(b, bits) && is_moderate(c, bits)) {
+            const double factor = as_double(a, bits), term = as_double(c, bits);
+
+            values[i] = of_double(fuse_on_host(negates ? -factor : factor, as_double(b, bits), subtracts ? -term : term, bits), bits);
+            if (magnitude(values[i], bits) != 0) { /* the sign of a zero has rules of its own */
+                continue;
+            }
+        }
+        unit = unit_of(env);
+        values[i] = result(&unit, fuse(&unit, operand(env, a, bits), operand(env, b, bits), operand(env, c, bits), negates, subtracts), bits);
         flags |= unit.flags;
     }
     finish(env, reg, bits, count, values, flags, ra);

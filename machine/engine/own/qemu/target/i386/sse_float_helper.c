@@ -146,12 +146,17 @@ INLINE RealOrder order_on_host(double a, double b)
     return (a >= b) + (a > b);
 }
 
+/* Whether the guest rounds as the host does. Once a result was inexact, nobody asks whether the next one is. */
+INLINE bool may_round(const CPUX86State *env)
+{
+    const uint32_t inexact = REAL_INEXACT | REAL_INEXACT << MXCSR_MASKS_SHIFT;
+
+    return (env->mxcsr & (3 << MXCSR_ROUNDING_SHIFT | inexact)) == inexact;
+}
+
 /* As in_software(). False: the host cannot tell the result, or the exceptions. */
 INLINE bool on_host(CPUX86State *env, Operation operation, int from, int to, uint64_t first, uint64_t second, uint64_t *value)
 {
-    /* Once a result was inexact, nobody asks whether the next one is. */
-    const uint32_t inexact = REAL_INEXACT | REAL_INEXACT << MXCSR_MASKS_SHIFT;
-    const bool may_round = (env->mxcsr & (3 << MXCSR_ROUNDING_SHIFT | inexact)) == inexact;
     const double a = as_double(first, from), b = as_double(second, from);
     bool is_exact_zero = b == 0;
     double number;
@@ -160,7 +165,7 @@ INLINE bool on_host(CPUX86State *env, Operation operation, int from, int to, uin
         const int64_t integer = sextract64(second, 0, from), exact = 1ll << (to == 32 ? 24 : 53);
 
         *value = of_double(to == 32 ? (float)integer : (double)integer, to);
-        return may_round || (integer >= -exact && integer <= exact);
+        return may_round(env) || (integer >= -exact && integer <= exact);
     }
     if (!is_ordinary(second, from) || (operation < ROOT && !is_ordinary(first, from))) {
         return false;
@@ -176,7 +181,7 @@ INLINE bool on_host(CPUX86State *env, Operation operation, int from, int to, uin
     case ROOT: number = b < 0 ? NAN : sqrt(b); break;
     case TO_FLOAT: number = b; break;
     case TO_INTEGER:
-        if (!may_round || fabs(b) >= (double)(1ull << (to - 1)) - 1) {
+        if (!may_round(env) || fabs(b) >= (double)(1ull << (to - 1)) - 1) {
             return false;
         }
         *value = llrint(b);
@@ -186,12 +191,12 @@ INLINE bool on_host(CPUX86State *env, Operation operation, int from, int to, uin
             return false;
         }
         *value = (int64_t)b;
-        return may_round || (int64_t)b == b;
+        return may_round(env) || (int64_t)b == b;
     default:
         return false;
     }
     *value = of_double(number, to);
-    return (may_round || to > from) &&
+    return (may_round(env) || to > from) &&
            (magnitude(*value, to) ? magnitude(*value, to) > least_normal(to) && magnitude(*value, to) < infinity(to) : is_exact_zero);
 }
 

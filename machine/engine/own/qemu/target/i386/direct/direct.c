@@ -1,5 +1,5 @@
 /*
- * The direct translator: on a host with x86-64-v3, a block of common 64-bit instructions becomes the same instructions of the host.
+ * The direct translator: on a host with x86-64-v2, a block of common 64-bit instructions becomes the same instructions of the host.
  *
  * Each block is translated to portable code first, which says where it ends and what it counts. A direct block then replaces that
  * code, and no guest can tell: it makes the same accesses, and leaves the same state at each fault and at its end. So hosts with and
@@ -19,6 +19,7 @@
 #include "exec/cpu_ldst.h"
 #include "exec/tb-hash.h"
 #include "exec/uc-costs.h"
+#include "exec/uc-host.h"
 #include "exec/uc-writes.h"
 #include "exec/uc-second-tlb.h"
 #include "exec/uc-spaces.h"
@@ -32,6 +33,7 @@
 #include "codes.h"
 #include "direct.h"
 
+#include "host.inc.c"
 #include "emit.inc.c"
 #include "targets.inc.c"
 #include "services.inc.c"
@@ -55,34 +57,12 @@
 #include "origins.inc.c"
 #include "samples.inc.c"
 
-/* An emulated host may advertise everything, and not compute all flags of MXCSR. */
-static bool notes_denormals(void)
-{
-    const uint32_t before = __builtin_ia32_stmxcsr();
-    uint32_t mxcsr = MXCSR_OF_HOST;
-    float denormal = 1e-40f;
-
-    asm volatile("ldmxcsr %0; addss %1, %1; stmxcsr %0" : "+m"(mxcsr), "+x"(denormal));
-    __builtin_ia32_ldmxcsr(before);
-    return mxcsr != MXCSR_OF_HOST;
-}
-
-static bool host_is_able(void)
-{
-    const unsigned basic = bit_PCLMUL | bit_FMA | bit_SSE4_2 | bit_MOVBE | bit_POPCNT | bit_AES | bit_F16C, extended = bit_LAHF_LM | bit_LZCNT;
-    unsigned a, b, c, d;
-
-    return __builtin_cpu_supports("avx2") && __builtin_cpu_supports("bmi") && __builtin_cpu_supports("bmi2") &&
-           __get_cpuid(1, &a, &b, &c, &d) && (c & basic) == basic && __get_cpuid(0x80000001, &a, &b, &c, &d) && (c & extended) == extended &&
-           notes_denormals();
-}
-
 X86CPU *direct_allocate(void)
 {
     struct { X86CPU cpu; Direct direct; } *both;
     const size_t huge_page = 2 << 20, bytes = ROUND_UP(sizeof(*both), huge_page);
-    void *start = host_is_able() ? mmap(NULL, bytes + huge_page, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_32BIT, -1, 0)
-                                 : MAP_FAILED;
+    void *start = host_has_v2() ? mmap(NULL, bytes + huge_page, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_32BIT, -1, 0)
+                                : MAP_FAILED;
 
     if (start == MAP_FAILED) {
         return NULL;
@@ -93,6 +73,7 @@ X86CPU *direct_allocate(void)
     qemu_madvise(both, bytes, QEMU_MADV_HUGEPAGE);
     both->cpu.parent_obj.mapped_bytes = bytes;
     both->cpu.env.direct = &both->direct;
+    both->direct.has_v3 = host_has_v3();
     for (int i = 0; i < ARRAY_SIZE(both->direct.kernel_pages); i++) {
         code_pages_init(&both->direct.kernel_pages[i]);
     }

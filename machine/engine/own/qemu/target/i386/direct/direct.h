@@ -34,6 +34,7 @@ typedef struct Frame {
     const void *table, *code_pages; /* of X86Copies */
     uint64_t pointers[112]; /* of groups */
     uint32_t stand_in; /* the value of MXCSR_STAND_IN */
+    uint64_t twice[2]; /* see rotate_bytes() */
 } Frame;
 
 QEMU_BUILD_BUG_ON(sizeof(Frame) > TCG_STATIC_CALL_ARGS_SIZE + CPU_TEMP_BUF_NLONGS * sizeof(long));
@@ -137,7 +138,7 @@ typedef struct Arena {
 typedef struct Direct {
     Target targets[1 << TARGET_SET_BITS][2];
     CodePages kernel_pages[IN_USER];
-    uint64_t buffer[4]; /* stands in for memory that is not plain RAM */
+    uint64_t buffer[4] QEMU_ALIGNED(32); /* stands in for memory that is not plain RAM */
     uint64_t exponents[2][4], zeros[4];
     double double_one;
     float float_one;
@@ -147,6 +148,7 @@ typedef struct Direct {
     Request store;
     target_ulong store_address;
     bool has_targets;
+    bool has_v3; /* the host */
     int64_t excess; /* by how many bytes the blocks in the buffer are larger than they may be */
     Stubs stubs;
     Arena hot, cold; /* of regions */

@@ -51,12 +51,16 @@ static inline void out(Block *b, uint64_t value, int bytes)
     b->at += bytes;
 }
 
-/* @rxb has the fourth bits of the registers' numbers. */
+/* @rxb has the fourth bits of the registers' numbers. A narrow host gets the form of SSE, whose first operand is its destination. */
 static void emit_code(Block *b, Code code, int rxb)
 {
     const int map = (code & OPCODE) >> 8, prefix = (code & PREFIX) >> PREFIX_SHIFT;
     const int last = (~code >> VVVV_SHIFT & 15) << 3 | (code & YMM ? 4 : 0) | prefix;
 
+    if ((code & VEX) && is_narrow(b)) {
+        g_assert(!(code & YMM));
+        code &= ~VEX;
+    }
     if ((code & VEX) && map == 1 && !(rxb & 3) && !(code & WIDE)) {
         out(b, 0xc5 | ((~rxb & 4) << 5 | last) << 8, 2);
     } else if (code & VEX) {
@@ -66,7 +70,7 @@ static void emit_code(Block *b, Code code, int rxb)
             out(b, 0x66, 1);
         }
         if (prefix) {
-            out(b, prefix == 2 ? 0xf3 : 0xf2, 1);
+            out(b, "\x66\xf3\xf2"[prefix - 1], 1);
         }
         if (rxb || (code & (BYTE | WIDE))) {
             out(b, 0x40 | (code & WIDE ? 8 : 0) | rxb, 1);
@@ -164,6 +168,27 @@ static void test_byte(Block *b, Operand rm, uint8_t bits)
     emit_with(b, X_GROUP_3_BYTE, DO_TEST, rm, bits, 1);
 }
 
+/* The vector @to becomes the result of @first and @rm, which must be another register unless @first is the same one. */
+static void emit_binary(Block *b, Code code, int to, int first, Operand rm)
+{
+    if (is_narrow(b) && to != first) {
+        g_assert(rm.is_memory || rm.base != to);
+        emit(b, X_VLOAD, to, in(first));
+    }
+    emit(b, code | first << VVVV_SHIFT, to, rm);
+}
+
+/* To the right. It may change the flags. */
+static void emit_rotation(Block *b, Code prefix, int to, Operand from, int bits)
+{
+    if (is_narrow(b)) {
+        emit(b, X_LOAD | prefix, to, from);
+        emit_with(b, X_SHIFT | prefix, DO_ROR, in(to), bits, 1);
+    } else {
+        emit_with(b, X_RORX | prefix, to, from, bits, 1);
+    }
+}
+
 /* X_JMP, X_CALL, or X_JCC with a condition. */
 static void go(Block *b, Code code, const uint8_t *to)
 {
@@ -196,7 +221,7 @@ static Operand home(int reg)
 /* @to becomes the place of @address in a table with an entry of @bytes for each of so many @pages. */
 static void emit_place(Block *b, int to, int address, int pages, int bytes)
 {
-    emit_with(b, X_RORX, to, in(address), TARGET_PAGE_BITS - ctz32(bytes), 1);
+    emit_rotation(b, 0, to, in(address), TARGET_PAGE_BITS - ctz32(bytes));
     compute(b, DO_AND, 0, in(to), (pages - 1) * bytes);
 }
 

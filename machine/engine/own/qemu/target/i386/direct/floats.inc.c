@@ -76,11 +76,13 @@ static uint8_t *guard_fused(Block *b, const Insn *insn, Operand rm)
 /* Of two NaNs, an ordinary sum keeps the first one on all hosts. @even may be @a or @rm, and @odd must be neither. */
 static void emit_neighbours(Block *b, Code code, int to, int a, Operand rm, int even, int odd)
 {
-    const Code shuffle = X_VSHUFFLE | (code & (PREFIX | YMM)) | a << VVVV_SHIFT;
+    const Code shuffle = X_VSHUFFLE | (code & (PREFIX | YMM));
 
-    emit_with(b, shuffle, odd, rm, code & P_66 ? 0x0f : 0xdd, 1);
-    emit_with(b, shuffle, even, rm, code & P_66 ? 0x00 : 0x88, 1);
-    emit(b, code | even << VVVV_SHIFT, to, in(odd));
+    emit_binary(b, shuffle, odd, a, rm);
+    out(b, code & P_66 ? 0x0f : 0xdd, 1);
+    emit_binary(b, shuffle, even, a, rm);
+    out(b, code & P_66 ? 0x00 : 0x88, 1);
+    emit_binary(b, code, to, even, in(odd));
 }
 
 static void emit_horizontal(Block *b, const Insn *insn, Operand rm)
@@ -97,16 +99,19 @@ static void emit_dot_product(Block *b, const Insn *insn, Operand rm)
     const bool is_double = insn->code & 1;
     const Code ymm = insn->code & YMM, shape = ymm | (is_double ? P_66 : 0);
     const int zero = take_vector(b, insn, CPU_NB_REGS), sum = take_vector(b, insn, zero), other = take_vector(b, insn, sum);
-    const Code select = (X_VBLEND + is_double) | ymm | zero << VVVV_SHIFT;
+    const Code select = (X_VBLEND + is_double) | ymm;
 
-    emit(b, X_VXOR | zero << VVVV_SHIFT, zero, in(zero));
-    emit_with(b, select, sum, in(insn->vvvv), (insn->immediate >> 4) * 0x11, 1);
-    emit_with(b, select, other, rm, (insn->immediate >> 4) * 0x11, 1);
-    emit(b, X_VMUL | shape | sum << VVVV_SHIFT, sum, in(other));
+    emit_binary(b, X_VXOR, zero, zero, in(zero));
+    emit_binary(b, select, sum, zero, in(insn->vvvv));
+    out(b, (insn->immediate >> 4) * 0x11, 1);
+    emit_binary(b, select, other, zero, rm);
+    out(b, (insn->immediate >> 4) * 0x11, 1);
+    emit_binary(b, X_VMUL | shape, sum, sum, in(other));
     for (int stage = is_double; stage < 2; stage++) {
         emit_neighbours(b, X_VADD | shape, sum, sum, in(sum), sum, other);
     }
-    emit_with(b, select, insn->reg, in(sum), (insn->immediate & 15) * 0x11, 1);
+    emit_binary(b, select, insn->reg, zero, in(sum));
+    out(b, (insn->immediate & 15) * 0x11, 1);
 }
 
 /* Four floats, by way of doubles. For no float do the three roundings change the result. */

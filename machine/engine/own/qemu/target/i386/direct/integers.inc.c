@@ -57,25 +57,48 @@ static uint8_t *skip_without_count(Block *b, const Insn *insn)
     return skip(b, X_JCC_SHORT | IF_E);
 }
 
+static Code shift_by_register(const Insn *insn, int operation, int count)
+{
+    return X_SHIFTX | (operation == DO_SHL ? P_66 : operation == DO_SHR ? P_F2 : P_F3) | prefix_for(insn->size) | count << VVVV_SHIFT;
+}
+
+/* A becomes @rm, shifted by one bit less than @insn says. It may change the flags. */
+static void shift_all_but_one(Block *b, const Insn *insn, int operation, Operand rm)
+{
+    const Code prefix = prefix_for(insn->size);
+
+    if (!is_narrow(b)) {
+        emit(b, X_LEA, A, at(insn->immediate ? NONE : R_ECX, insn->immediate - 1));
+        emit(b, shift_by_register(insn, operation, A), A, rm);
+        return;
+    }
+    emit(b, X_LOAD | prefix, A, rm);
+    if (insn->immediate) {
+        emit_with(b, X_SHIFT | prefix, operation, in(A), insn->immediate - 1, 1);
+    } else {
+        emit(b, X_GROUP_5 | WIDE, DO_DEC, in(R_ECX));
+        emit(b, X_SHIFT_BY_CL | prefix, operation, in(A));
+        emit(b, X_GROUP_5 | WIDE, DO_INC, in(R_ECX));
+    }
+}
+
 /* OF is defined for a count of 1 only. Ours is that of the last step. */
 static void emit_shift(Block *b, const Insn *insn, Operand rm)
 {
     const Code once = sized(X_SHIFT_ONCE, insn->size);
     const bool in_two_steps = insn->must_compute && insn->reg == DO_SHL && insn->immediate > 1;
-    const Code by_register = X_SHIFTX | (insn->reg == DO_SHL ? P_66 : insn->reg == DO_SHR ? P_F2 : P_F3) | prefix_for(insn->size);
 
     if (insn->must_compute && !insn->immediate) {
         uint8_t *done = skip_without_count(b, insn);
 
-        emit(b, X_LEA, A, at(R_ECX, -1));
-        emit(b, by_register | A << VVVV_SHIFT, A, rm);
+        shift_all_but_one(b, insn, insn->reg, rm);
         emit(b, once, insn->reg, in(A));
         save_flags(b, ALL_FLAGS & ~CC_A);
         land(b, done);
     }
     rm = fetch_rm(b, insn, rm, A);
-    if (!insn->immediate && !rm.is_memory) {
-        emit(b, by_register | R_ECX << VVVV_SHIFT, rm.base, rm);
+    if (!insn->immediate && !rm.is_memory && !is_narrow(b)) {
+        emit(b, shift_by_register(insn, insn->reg, R_ECX), rm.base, rm);
     } else if (insn->immediate != 1) {
         emit_with(b, insn->code, insn->reg, rm, insn->immediate - in_two_steps, insn->immediate_bytes);
     }
@@ -112,8 +135,7 @@ static void emit_double_shift(Block *b, const Insn *insn, Operand rm)
     uint8_t *done;
 
     if (insn->must_compute) {
-        emit(b, X_LEA, A, at(insn->immediate ? NONE : R_ECX, insn->immediate - 1));
-        emit(b, X_SHIFTX | (is_left ? P_66 : P_F2) | prefix | A << VVVV_SHIFT, A, rm);
+        shift_all_but_one(b, insn, is_left ? DO_SHL : DO_SHR, rm);
         store(b, FRAME(value), A);
     }
     emit_same(b, insn, insn->code, rm);
@@ -127,12 +149,12 @@ static void emit_double_shift(Block *b, const Insn *insn, Operand rm)
     if (is_left || insn->size == 8) {
         load(b, A, FRAME(value));
     } else {
-        emit_with(b, X_RORX, A, rm, top, 1);
+        emit_rotation(b, 0, A, rm, top);
     }
     emit(b, X_XOR | prefix, A, rm);
     emit_with(b, X_SHIFT | prefix, DO_SHR, in(A), top, 1);
     emit(b, X_OR_TO_BYTE, A, FRAME(overflow));
-    emit_with(b, X_RORX | prefix, A, FRAME(value), is_left ? top : 0, 1);
+    emit_rotation(b, prefix, A, FRAME(value), is_left ? top : 0);
     compute(b, DO_AND, 0, in(A), CC_C);
     emit(b, X_OR_TO_BYTE, A, FRAME(flags));
     if (done) {

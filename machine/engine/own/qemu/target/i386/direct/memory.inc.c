@@ -123,6 +123,19 @@ static int take_t(Block *b)
     return T;
 }
 
+/* Rotates to the right, and keeps the flags. Unless @is_whole, only the lowest byte of the result is right. */
+static void rotate_bytes(Block *b, int to, int from, int bytes, bool is_whole)
+{
+    if (!is_narrow(b)) {
+        emit_with(b, X_RORX | WIDE, to, in(from), 8 * bytes, 1);
+        return;
+    }
+    for (int i = 0; i <= is_whole; i++) {
+        store(b, FRAME(twice[i]), from);
+    }
+    emit(b, is_whole ? X_LOAD | WIDE : X_MOVZX_BYTE, to, at(R_ESP, offsetof(Frame, twice) + bytes));
+}
+
 /* The host's register that has the guest's @reg: its own, or @scratch. put_back() must follow if @use writes. */
 static int fetch(Block *b, int reg, int use, int scratch)
 {
@@ -133,7 +146,7 @@ static int fetch(Block *b, int reg, int use, int scratch)
         take_t(b);
     }
     if (reg >= HIGH) {
-        emit_with(b, X_RORX | WIDE, host, place, 8, 1);
+        rotate_bytes(b, host, place.base, 1, use & WRITES);
     } else if (use & READS) {
         load(b, host, place);
     }
@@ -143,7 +156,7 @@ static int fetch(Block *b, int reg, int use, int scratch)
 static void put_back(Block *b, int reg, int use, int host)
 {
     if ((use & WRITES) && reg >= HIGH) {
-        emit_with(b, X_RORX | WIDE, host, in(host), 56, 1);
+        rotate_bytes(b, host, host, 7, true);
     } else if (use & WRITES) {
         store(b, home(reg), host);
     }

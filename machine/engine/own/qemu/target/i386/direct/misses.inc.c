@@ -7,7 +7,7 @@ static void emit_second_find(Block *b, bool is_large, uint8_t **hits)
 
     load(b, R_EDX, in(T));
     emit_with(b, X_SHIFT | WIDE, DO_SHR, in(R_EDX), is_large ? LARGE_PAGE_BITS : TARGET_PAGE_BITS, 1);
-    emit_with(b, X_RORX | WIDE, R_ECX, in(R_EDX), bits, 1);
+    emit_rotation(b, WIDE, R_ECX, in(R_EDX), bits);
     emit(b, X_ADD, R_ECX, in(R_ESI));
     emit_with(b, X_IMUL_BY, R_ECX, in(R_ECX), SET_STRIDE, 4);
     emit(b, X_ADD, R_ECX, in(R_EDX));
@@ -34,7 +34,7 @@ static void emit_count_hit(Block *b)
     const Operand recent = { true, R_EBX, R_ESI, 2, offsetof(X86SecondTlb, recent) }, left = at(R_EBX, offsetof(X86SecondTlb, hits_left));
     uint8_t *other;
 
-    emit_with(b, X_RORX | WIDE, R_EDX, in(T), TARGET_PAGE_BITS, 1);
+    emit_rotation(b, WIDE, R_EDX, in(T), TARGET_PAGE_BITS);
     emit(b, X_MOVZX_BYTE, R_ESI, in(R_EDX));
     emit(b, X_CMP, R_EDX, recent);
     emit(b, X_STORE, R_EDX, recent);
@@ -70,7 +70,7 @@ static uint8_t *second_stub(Block *b, bool is_user, bool writes, const uint8_t *
     emit(b, X_CMP | WORD, R_EDX, in(A));
     go(b, X_JCC | IF_A, miss);
     load_constant(b, R_EBX, (uintptr_t)b->env->second_tlb);
-    emit_with(b, X_RORX | WIDE, R_ESI, in(T), 55, 1); /* upper_half() */
+    emit_rotation(b, WIDE, R_ESI, in(T), 55); /* upper_half() */
     compute(b, DO_AND, 0, in(R_ESI), 1);
     load(b, R_ESI, (Operand){ true, R_EBX, R_ESI, 3, offsetof(X86SecondTlb, stamps[mode_of(is_user)]) });
     emit_second_find(b, false, hits);
@@ -80,7 +80,7 @@ static uint8_t *second_stub(Block *b, bool is_user, bool writes, const uint8_t *
     for (int i = 0; i < ARRAY_SIZE(hits); i++) {
         land(b, hits[i]);
     }
-    emit_with(b, X_RORX | WIDE, R_EDX, in(T), TARGET_PAGE_BITS, 1);
+    emit_rotation(b, WIDE, R_EDX, in(T), TARGET_PAGE_BITS);
     emit(b, X_ADD, R_EDX, at(R_ECX, offsetof(X86Translation, to_plain)));
     emit(b, X_MOVZX_BYTE, R_EDX, (Operand){ true, R_EBX, R_EDX, 0, offsetof(X86SecondTlb, plain) });
     QEMU_BUILD_BUG_ON(offsetof(X86Translation, to_plain) != offsetof(X86Translation, stamp) + 12);
@@ -111,7 +111,7 @@ static uint8_t *access_stub(Block *b, bool is_user, bool writes, const uint8_t *
     stub = begin_stub(b);
     emit_short(b, X_PUSH, R_ECX);
     emit_short(b, X_PUSH, R_EDX);
-    emit_with(b, X_RORX, R_ECX, in(A), 8 * offsetof(Request, access.misaligned), 1);
+    emit_rotation(b, 0, R_ECX, in(A), 8 * offsetof(Request, access.misaligned));
     emit(b, sized(X_TEST, 1), R_ECX, in(T));
     go(b, X_JCC | IF_NE, misaligned);
     emit_tlb_place(b, is_user, R_ECX, FIELD(env_tlb(b->env)->f[MMU_USER_IDX].table));

@@ -14,7 +14,9 @@ static void move_pinned(Block *b, Code code)
 /* The stack has so many @words below the frame. */
 static void call_service(Block *b, Service *service, int words)
 {
-    emit_code(b, X_VZEROUPPER, 0);
+    if (!is_narrow(b)) {
+        emit_code(b, X_VZEROUPPER, 0);
+    }
     load_constant(b, R_ESI, (uintptr_t)b->env);
     emit(b, X_LEA | WIDE, R_EDX, at(R_ESP, 8 * words));
     load(b, R_ECX, in(A));

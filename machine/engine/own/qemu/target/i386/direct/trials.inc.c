@@ -184,6 +184,9 @@ static bool passes_trial(Block *b, const Insn *insn)
 /* Whether this host may execute what decode() has accepted. */
 static bool admit(Block *b, Insn *insn)
 {
+    if (!host_executes(b, insn)) {
+        return false;
+    }
     /* The stand-in is not the guest's MXCSR, and FZ does not apply to halves. */
     if (b->has_traps && insn->kind == VECTOR && (insn->form->kind == VECTOR_MXCSR || (insn->code & ~YMM) == X_VCVTPS2PH)) {
         return false;

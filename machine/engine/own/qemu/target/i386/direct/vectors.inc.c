@@ -1,4 +1,4 @@
-/* Vector instructions. The host executes the form with VEX, under the guest's MXCSR or a stand-in for it. */
+/* Vector instructions. The host executes the form with VEX if it has that, under the guest's MXCSR or a stand-in for it. */
 
 /* Other threads of the host could see a non-temporal store late. */
 static Code temporal(Code code)
@@ -14,6 +14,8 @@ static void emit_operation(Block *b, const Insn *insn, int reg, Operand rm)
         emit_dot_product(b, insn, rm);
     } else if ((insn->code & OPCODE & ~1) == 0x17c) {
         emit_horizontal(b, insn, rm);
+    } else if ((insn->form->flags & FORM_IS4) && is_narrow(b)) { /* the reverse of decode_vector() */
+        emit(b, P_66 | ((insn->code & OPCODE) == 0x34c ? 0x210 : 0x214 + (insn->code & 1)), reg, rm);
     } else {
         emit_with(b, temporal(insn->code) | insn->vvvv << VVVV_SHIFT, reg, rm, insn->immediate, insn->immediate_bytes);
     }

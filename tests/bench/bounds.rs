@@ -22,6 +22,10 @@ const PER_GB_MB: f64 = 30.0;
 const GOALS: &[(&str, Bound)] = &[
     ("latest_ratio_geomean", AtMost(1.03)),
     ("serving_latest_guest_over_release", AtMost(1.03)),
+    ("serving_latest_pgbench_over_release", AtLeast(1.5)),
+    ("serving_forking_over_release_min", AtLeast(1.3)),
+    ("small_host_ratio_geomean", AtMost(2.0)),
+    ("small_host_ratio_max", AtMost(5.0)),
     ("requests_1_time_ratio", AtMost(1.05)),
     ("requests_32_time_ratio", AtMost(1.05)),
     ("default_gap_powered_off_p50_ms", AtMost(700.0)),

@@ -7,6 +7,8 @@ use std::time::{Duration, Instant};
 
 use harness::lab::guests::in_default_guest;
 use harness::lab::{GuestKind, HARDWARE_OF_0_2, HARDWARE_OF_0_3, Lab, Setup, StoreKind, TIMEOUT, debian_on, python};
+use machine::CpuModel;
+use quorate::config::PC_CPU;
 use quorate::demo::debian::{Boot, Debian, DebianError};
 use quorate::demo::topology::switch::FLOATING;
 use quorate::guest::solo::Solo;
@@ -57,6 +59,16 @@ impl Booted {
             (disk, cpus),
             tempfile::tempdir().unwrap(),
         )
+    }
+
+    /// With one vCPU of this model.
+    pub fn with_cpu(disk: &Path, model: CpuModel) -> Booted {
+        let solo = debian_on(BOARD).solo_with_cpu(disk, model);
+        let booted = Booted::save(solo, (disk, CPUS), tempfile::tempdir().unwrap());
+        Booted {
+            settings: booted.settings.replace(&PC_CPU.to_string(), &model.to_string()).leak(),
+            ..booted
+        }
     }
 
     /// The same as releases 0.3.0 and 0.4.0 have it, with one vCPU. Its [`Setup`] needs [`HARDWARE_OF_0_3`].

@@ -56,6 +56,7 @@ mod serving;
 mod setups;
 mod shell;
 mod sizes;
+mod small_host;
 mod smp;
 mod snapshots;
 mod spent;
@@ -100,6 +101,9 @@ const GROUPS: &[(&str, Group)] = &[
     ("serving_latest", serving::measure_beside_latest),
     ("requests", serving::requests::measure),
     ("latest", latest::measure),
+    ("serving_forking", serving::measure_forking),
+    ("small_host", small_host::measure),
+    ("small_host_v3", small_host::measure_with_v3),
     ("gray", gray::measure),
     ("gray_silence", gray::measure_silences),
     ("gray_moves", gray::measure_moves),

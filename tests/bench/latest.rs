@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use harness::lab::guests::{built_with, in_default_guest};
-use harness::lab::{HARDWARE_OF_0_3, LATEST_RELEASE, Setup, StoreKind};
+use harness::lab::{LATEST_RELEASE, Lab, Setup, StoreKind};
 
 use crate::default_installation::{Booted, finish, start};
 use crate::native::{Programs, geometric_mean};
@@ -18,42 +18,58 @@ pub fn program() -> PathBuf {
 }
 
 /// For each work and round, the executor's processor seconds.
-fn seconds(setup: &Setup, programs: &Programs, turn: &Turn) -> Vec<Vec<f64>> {
-    let lab = start(setup);
+type Seconds = Vec<Vec<f64>>;
+
+pub fn seconds(lab: &Lab, programs: &Programs, (turn, rounds): (&Turn, usize)) -> Seconds {
     in_default_guest(&programs.in_guest);
     let round = |command: &str| {
         turn.pass();
-        let before = Spent::by(&lab);
+        let before = Spent::by(lab);
         in_default_guest(&format!("bash <<'END' >/dev/null 2>&1\n{command}\nEND"));
-        (Spent::by(&lab) - before).executor_s
+        (Spent::by(lab) - before).executor_s
     };
-    let work = |(_, command): &(&str, &str)| (0..ROUNDS).map(|_| round(command)).collect();
+    let work = |(_, command): &(&str, &str)| (0..rounds).map(|_| round(command)).collect();
     let all = programs.works.iter().map(work).collect();
-    finish(&lab);
+    finish(lab);
     all
 }
 
+/// For each work, the [`Seconds`] of one side over those of the other.
+pub fn ratios(figures: &mut Figures, group: &str, programs: &Programs, [own, other]: [Seconds; 2]) -> Vec<f64> {
+    let ratio = |(name, (own, other)): (&str, (Vec<f64>, Vec<f64>))| {
+        println!("  {name}, seconds of both sides: {own:.2?}, {other:.2?}");
+        let ratio = median(own.iter().zip(other).map(|(own, other)| own / other).collect());
+        figures.add(&format!("{group}_ratio_{name}"), ratio);
+        ratio
+    };
+    programs
+        .works
+        .iter()
+        .map(|(name, _)| *name)
+        .zip(own.into_iter().zip(other))
+        .map(ratio)
+        .collect()
+}
+
 pub fn measure(figures: &mut Figures) {
-    let (release, mut ratios) = (program(), Vec::new());
+    let (release, mut all) = (program(), Vec::new());
     for programs in Programs::of_pc() {
-        let booted = Booted::released_with_disk(&programs.disk);
-        let [own, released] = [None, Some(release.clone())].map(|program| Setup {
-            nodes: 1,
-            program,
-            hardware: HARDWARE_OF_0_3,
-            ..booted.setup(StoreKind::BuiltIn)
-        });
-        let [own, released] = in_turns([&|turn| seconds(&own, &programs, turn), &|turn| {
-            seconds(&released, &programs, turn)
+        let booted = [
+            Booted::with_disk(&programs.disk, 1),
+            Booted::released_with_disk(&programs.disk),
+        ];
+        let of = |booted: &Booted, program: Option<PathBuf>, turn: &Turn| {
+            let setup = Setup {
+                nodes: 1,
+                ..booted.setup(StoreKind::BuiltIn)
+            };
+            seconds(&start(&setup.with_release(program)), &programs, (turn, ROUNDS))
+        };
+        let sides = in_turns([&|turn| of(&booted[0], None, turn), &|turn| {
+            of(&booted[1], Some(release.clone()), turn)
         }]);
-        for (((name, _), own), released) in programs.works.iter().zip(own).zip(released) {
-            println!("  {name}, seconds of this build and of the release: {own:.2?}, {released:.2?}");
-            ratios.push(median(
-                own.iter().zip(released).map(|(own, released)| own / released).collect(),
-            ));
-            figures.add(&format!("latest_ratio_{name}"), ratios[ratios.len() - 1]);
-        }
+        all.extend(ratios(figures, "latest", &programs, sides));
     }
     figures.add("rounds_latest", ROUNDS as f64);
-    figures.add("latest_ratio_geomean", geometric_mean(ratios.into_iter()));
+    figures.add("latest_ratio_geomean", geometric_mean(all.into_iter()));
 }

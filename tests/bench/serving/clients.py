@@ -6,6 +6,7 @@ An empty line comes first, and another one when a client has logged in on all co
 """
 
 import re
+import smtplib
 import subprocess
 import sys
 import time
@@ -67,12 +68,35 @@ def redis(count):
     return 2 * half, 2 / sum(1 / row[0] for row in rows), max(row[5] for row in rows)
 
 
-def nginx():
-    said = run(f"wrk -t 1 -c {connections} -d {seconds} --timeout 60 --latency https://{address}/page")
+def web(url):
+    said = run(f"wrk -t 1 -c {connections} -d {seconds} --timeout 60 --latency {url}")
     assert "Non-2xx" not in said and "errors" not in said, said
     value, unit = re.search(r"^ +99% +([\d.]+)(\w+)", said, re.MULTILINE).groups()
     ms = float(value) * {"us": 0.001, "ms": 1, "s": 1000}[unit]
     return numbers(r"(\d+) requests in", said)[0], numbers(r"Requests/sec: +(\S+)", said)[0], ms
+
+
+def again_and_again(clients, request):
+    """Each client makes one request after the other."""
+
+    def repeat(number, client):
+        moments = [time.monotonic()]
+        while moments[-1] - moments[0] < seconds:
+            request(number, client)
+            moments.append(time.monotonic())
+        return moments
+
+    begin()
+    each = list(ThreadPoolExecutor(connections).map(repeat, range(connections), clients))
+    times = [it[at] - it[at - 1] for it in each for at in range(1, len(it))]
+    return len(times), len(times) / (max(map(max, each)) - min(map(min, each))), p99(times) * 1000
+
+
+def postfix():
+    """The server queues each message of 4 KB, and then discards it."""
+    clients = [logouts.enter_context(smtplib.SMTP(address, local_hostname="client", timeout=TIMEOUT_S)) for _ in range(connections)]
+    message = b"Subject: figures\r\n\r\n" + (b"x" * 78 + b"\r\n") * 50
+    return again_and_again(clients, lambda _, client: client.sendmail("a@example.com", ["b@example.net"], message))
 
 
 def samba(command):
@@ -86,19 +110,12 @@ def samba(command):
         return client
 
     def copy(number, client):
-        moments = [time.monotonic()]
-        while moments[-1] - moments[0] < seconds:
-            print(command.format(number), file=client.stdin, flush=True)
-            assert "average" in (said := client.stdout.readline()), said
-            moments.append(time.monotonic())
-        return moments
+        print(command.format(number), file=client.stdin, flush=True)
+        assert "average" in (said := client.stdout.readline()), said
 
     with ThreadPoolExecutor(LOGINS_AT_ONCE) as pool:
         clients = list(pool.map(log_in, range(connections)))
-    begin()
-    each = list(ThreadPoolExecutor(connections).map(copy, range(connections), clients))
-    times = [it[at] - it[at - 1] for it in each for at in range(1, len(it))]
-    return len(times), len(times) / (max(map(max, each)) - min(map(min, each))), p99(times) * 1000
+    return again_and_again(clients, copy)
 
 
 def mariadb():
@@ -115,11 +132,13 @@ def bind():
 LOADS = {
     "pgbench": lambda: by_count(pgbench, 4),
     "redis": lambda: by_count(redis, 100),
-    "nginx": nginx,
+    "nginx": lambda: web(f"https://{address}/page"),
     "samba_in": lambda: samba("put /srv/share/file copy{}"),
     "samba_out": lambda: samba("get file /dev/null"),
     "mariadb": mariadb,
     "bind": bind,
+    "apache": lambda: web(f"http://{address}/table.php"),
+    "postfix": postfix,
 }
 with ExitStack() as logouts:
     begin()

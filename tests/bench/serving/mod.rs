@@ -40,6 +40,11 @@ const HELD_OUT: [Load; 2] = [
     ("mariadb", Work::Server("mariadb", 3306)),
     ("bind", Work::Server("bind", 53)),
 ];
+/// Nor these, which have a process for each client.
+const FORKING: [Load; 2] = [
+    ("apache", Work::Server("apache", 80)),
+    ("postfix", Work::Server("postfix", 25)),
+];
 
 /// What a client has seen.
 struct Served {
@@ -56,6 +61,7 @@ const OVER_QEMU: Ratio = ("over_qemu", "per_s", [Side::OneNode, Side::Qemu]);
 const OVER_RELEASE: Ratio = ("cpu_over_release", "cpu_us", [Side::Installed, Side::Release]);
 const OVER_LATEST: Ratio = ("over_release", "per_s", [Side::OneNode, Side::Latest]);
 const GUEST_OVER_LATEST: Ratio = ("guest_over_release", "guest_us", [Side::OneNode, Side::Latest]);
+const HOST_OVER_LATEST: Ratio = ("cpu_over_release", "cpu_us", [Side::OneNode, Side::Latest]);
 const SECOND_VCPU: Ratio = ("speedup", "per_s", [Side::TwoVcpus, Side::OneNode]);
 
 pub fn measure(figures: &mut Figures) {
@@ -73,8 +79,12 @@ pub fn measure_beside_latest(figures: &mut Figures) {
         "serving_latest",
         &LOADS,
         &[MANY],
-        &[OVER_LATEST, GUEST_OVER_LATEST],
+        &[OVER_LATEST, GUEST_OVER_LATEST, HOST_OVER_LATEST],
     );
+}
+
+pub fn measure_forking(figures: &mut Figures) {
+    compare(figures, "serving_forking", &FORKING, &[MANY], &[OVER_LATEST]);
 }
 
 pub fn measure_held_out(figures: &mut Figures) {

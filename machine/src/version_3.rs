@@ -13,7 +13,7 @@ pub const AGENT_PORT: u8 = 8;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Version3 {
-    /// It also has a port for the guest agent, each model of its processor has AES, and its real-time clock runs on through pauses of the log.
+    /// It also has a port for the guest agent and AES in each processor model, and its real-time clock runs on through pauses of the log.
     pub is_version_4: bool,
     /// It has no RNG.
     pub lacks_rng: bool,

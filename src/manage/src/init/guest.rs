@@ -158,3 +158,23 @@ fn ssh_keys(given: &str) -> Result<Vec<Value>, Failure> {
         .filter(|keys| !keys.is_empty())
         .ok_or_else(|| wrong(format!("{given} holds no key")))
 }
+
+#[cfg(test)]
+mod test {
+    use super::*;
+
+    #[test]
+    fn a_small_host_gives_a_pc_the_smaller_processor_unless_the_user_has_chosen() {
+        let folder = tempfile::tempdir().unwrap();
+        std::fs::write(folder.path().join("pc.rom"), [0; 1 << 16]).unwrap();
+        let cpu = |line: &str, small_host: Option<&'static str>| {
+            let (file, mut new) = (folder.path().join("guest.toml"), NewGuest::default());
+            let text = format!("board = \"pc-x86-64\"\nram_mb = 64\nfirmware = \"pc.rom\"\n{line}");
+            std::fs::write(new.guest.insert(file), text).unwrap();
+            new.keys(1, || small_host).unwrap().0["cpu"].to_string()
+        };
+        assert_eq!(cpu("", None), "\"x86-64-v3\"");
+        assert_eq!(cpu("", Some("b")), "\"x86-64-v2\"");
+        assert_eq!(cpu("cpu = \"x86-64-v3\"", Some("b")), "\"x86-64-v3\"");
+    }
+}

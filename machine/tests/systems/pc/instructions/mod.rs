@@ -18,7 +18,7 @@ mod verdict;
 use std::collections::{BTreeMap, BTreeSet};
 
 use iced_x86::{Code, EncodingKind, FlowControl};
-use machine::{CpuModel, Definition, Disturbance, Flush, Machine};
+use machine::{CpuModel, Definition, Disturbance, Flush, Machine, Version3};
 
 use super::programs::{is_emulated, is_printed_on_another_host};
 use crate::support::{rom, skip, with_v3};
@@ -268,14 +268,32 @@ fn compare_for_long(model: CpuModel) {
 
 #[test]
 fn the_list_of_features_is_that_of_cpuid() {
-    cpuid_says(CpuModel::V2, LEAVES);
-    cpuid_says(CpuModel::V3, v3::LEAVES);
+    for (model, leaves) in [(CpuModel::V2, LEAVES), (CpuModel::V3, v3::LEAVES)] {
+        let Some(program) = program(model) else { return };
+        assert_eq!(features(&program, model), leaves);
+    }
 }
 
-fn cpuid_says(model: CpuModel, leaves: [(u64, [u64; 2]); 3]) {
-    let Some(program) = program(model) else { return };
+#[test]
+fn hardware_version_4_adds_only_aes_and_pclmulqdq() {
+    let Some(mut program) = program(CpuModel::V2) else {
+        return;
+    };
+    let [mut third, fourth] = [false, true].map(|is_version_4| {
+        let mut version = Version3::default();
+        version.is_version_4 = is_version_4;
+        program.board = version.board();
+        program.options.pc.get_or_insert_default();
+        features(&program, CpuModel::V2)
+    });
+    third[0].1[0] ^= 1 << 25 | 1 << 1;
+    assert_eq!(fourth, third);
+}
+
+/// What CPUID says at the [`LEAVES`].
+fn features(program: &Definition, model: CpuModel) -> Vec<(u64, [u64; 2])> {
     let mut values = Values::for_model(model, 0);
-    let cases = leaves.map(|(leaf, _)| {
+    let cases = LEAVES.map(|(leaf, _)| {
         let mut before = Case::new(64, &[encode(Code::Nopd, 64, &mut values).unwrap()], &mut values)
             .unwrap()
             .before;
@@ -287,14 +305,15 @@ fn cpuid_says(model: CpuModel, leaves: [(u64, [u64; 2]); 3]) {
         before
     });
     let results = in_guest(
-        &mut Machine::new(&with_cases(&program, cases.iter())).unwrap(),
+        &mut Machine::new(&with_cases(program, cases.iter())).unwrap(),
         cases.len(),
         |_| (),
     );
-    for ((leaf, expected), result) in leaves.iter().zip(results) {
-        let found = if *leaf == 7 { [3, 1] } else { [1, 2] }.map(|number| result.register(number));
-        assert_eq!(found, *expected, "leaf {leaf:x}: {found:x?}");
-    }
+    let found = LEAVES.iter().zip(results).map(|(&(leaf, _), result)| {
+        let registers = if leaf == 7 { [3, 1] } else { [1, 2] };
+        (leaf, registers.map(|number| result.register(number)))
+    });
+    found.collect()
 }
 
 /// Also what the manuals leave undefined has one value: wherever the engine stops, after a restore, and on a host without AVX and BMI.

@@ -108,11 +108,12 @@ fn a_second_machine_adds_no_chores() {
             "check --json",
             "check --plugin -t 30",
         ] {
-            let said = lab.on(host, &format!("quorate {command}"));
-            assert!(
-                said.contains("door") && said.contains("gate"),
-                "{host}: {command}: {said}"
-            );
+            // All hosts share this one's cores, so the second machine's start makes them slow for a while. Monitoring is told of that.
+            lab.wait(command, |lab| match lab.try_on(host, &format!("quorate {command}")) {
+                Err(said) if said.contains("is slow") => false,
+                Ok(said) if said.contains("door") && said.contains("gate") => true,
+                other => panic!("{host}: {command}: {other:?}"),
+            });
         }
     }
     let hook = crate::events::add_targets(&lab, "ops");

@@ -84,7 +84,7 @@ pub use contract::*;
 #[doc(hidden)]
 pub use cpu::CODE_BUFFER_BYTES_MIN;
 pub use cpu::x86_64::CpuModel;
-pub use cpu::{CPUS_MAX, ENGINE_ID, fastest_model, host_has_v2, host_lacks_for_v3, host_processor};
+pub use cpu::{CPUS_MAX, ENGINE_ID, fastest_model, host_direct_level, host_lacks_for_v3, host_processor};
 pub use definition::DefinitionError;
 pub use digest::Digest;
 pub use failure::{FAILURE_CHARS_MAX, caught};

@@ -13,3 +13,15 @@ pub enum Revision {
     /// Translations outlast a switch of address spaces (the patch `x86-spaces`).
     Third = 3,
 }
+
+impl Revision {
+    /// That of a new log, whose PC `is_version_4` or of an earlier hardware version.
+    #[must_use]
+    pub fn of_new(is_version_4: bool) -> Revision {
+        if is_version_4 {
+            Revision::Third
+        } else {
+            Revision::Second
+        }
+    }
+}

@@ -63,7 +63,10 @@ impl Booted {
 
     /// With one vCPU of this model.
     pub fn with_cpu(disk: &Path, model: CpuModel) -> Booted {
-        let solo = debian_on(BOARD).solo_with_cpu(disk, model);
+        let solo = debian_on(BOARD).solo_with(disk, |guest| {
+            guest.cpu = Some(model).filter(|it| *it != CpuModel::default());
+            guest.pc.iter_mut().for_each(|pc| pc.cpu = model);
+        });
         let booted = Booted::save(solo, (disk, CPUS), tempfile::tempdir().unwrap());
         Booted {
             settings: booted.settings.replace(&PC_CPU.to_string(), &model.to_string()).leak(),

@@ -171,6 +171,7 @@ const GROUPS: &[(&str, Group)] = &[
 fn main() -> ExitCode {
     let outcome = match std::env::var("QUORATE_BENCH").ok().as_deref() {
         Some("page") => write_page(),
+        Some(small_host::LEVEL) => return ExitCode::from(machine::host_direct_level()),
         wanted => measure(wanted),
     };
     match outcome {

@@ -14,6 +14,17 @@ const ROUNDS: usize = 3;
 /// The engine and the C library then do without these.
 const SMALL: &str = "export GLIBC_TUNABLES=glibc.cpu.hwcaps=-AVX,-AVX2,-AVX512F,-BMI1,-BMI2,-FMA,-LZCNT,-MOVBE";
 
+/// In the place of a group: this program then exits with the level of x86-64 that the engine uses.
+pub const LEVEL: &str = "direct_level";
+
+fn level_after(line: &str) -> Option<i32> {
+    let mut shell = std::process::Command::new("sh");
+    shell
+        .args(["-c", &format!("{line}\nexec \"$0\"")])
+        .env("QUORATE_BENCH", LEVEL);
+    shell.arg(std::env::current_exe().unwrap()).status().unwrap().code()
+}
+
 /// With the model that `init` chooses there.
 pub fn measure(figures: &mut Figures) {
     compare(figures, "small_host", CpuModel::V2);
@@ -25,9 +36,11 @@ pub fn measure_with_v3(figures: &mut Figures) {
 }
 
 fn compare(figures: &mut Figures, group: &str, model: CpuModel) {
-    assert!(
-        machine::host_lacks_for_v3().is_empty(),
-        "{group} needs a host with x86-64-v3"
+    assert_eq!(level_after(""), Some(3), "{group} needs a host with x86-64-v3");
+    assert_eq!(
+        level_after(SMALL),
+        Some(2),
+        "{group} needs a C library that obeys GLIBC_TUNABLES"
     );
     let mut all = Vec::new();
     for programs in Programs::of_pc() {

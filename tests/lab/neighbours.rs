@@ -110,7 +110,7 @@ fn a_second_machine_adds_no_chores() {
         ] {
             // All hosts share this one's cores, so the second machine's start makes them slow for a while. Monitoring is told of that.
             lab.wait(command, |lab| match lab.try_on(host, &format!("quorate {command}")) {
-                Err(said) if said.contains("is slow") => false,
+                Err(said) if command.starts_with("check") && said.contains("is slow") => false,
                 Ok(said) if said.contains("door") && said.contains("gate") => true,
                 other => panic!("{host}: {command}: {other:?}"),
             });

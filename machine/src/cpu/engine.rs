@@ -34,6 +34,14 @@ use unicorn_engine_sys::{self as sys, ControlType, RegisterARM64, RegisterARM64C
 /// Digest of the engine's source: machines compare only on equal engines.
 pub use unicorn_engine_sys::ENGINE_ID;
 
+/// The level of x86-64 that direct blocks use on this host: 2 or 3, or 0 if it gets none.
+#[doc(hidden)]
+#[must_use]
+pub fn host_direct_level() -> u8 {
+    // SAFETY: it only asks the processor.
+    unsafe { sys::uc_direct_level() }
+}
+
 /// A CPU's core and its memory.
 pub struct Engine {
     pub(super) handle: Handle,

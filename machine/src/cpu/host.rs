@@ -34,18 +34,6 @@ pub fn fastest_model(extensions: &[&str]) -> CpuModel {
     }
 }
 
-/// Whether this host has x86-64-v2, and so direct blocks.
-#[doc(hidden)]
-#[must_use]
-pub fn host_has_v2() -> bool {
-    #[cfg(target_arch = "x86_64")]
-    return is_x86_feature_detected!("ssse3")
-        && is_x86_feature_detected!("sse4.2")
-        && is_x86_feature_detected!("popcnt");
-    #[cfg(not(target_arch = "x86_64"))]
-    false
-}
-
 #[cfg(target_arch = "x86_64")]
 fn extensions() -> [(&'static str, bool); 11] {
     macro_rules! known {

@@ -25,9 +25,10 @@ pub mod x86_64;
 
 pub use code_buffer::{BYTES_MIN as CODE_BUFFER_BYTES_MIN, host_bytes_min};
 pub(crate) use code_buffer::{MEMORY_LIMIT, address_bytes_min};
+pub use engine::host_direct_level;
 pub use engine::{ENGINE_ID, Engine};
 pub(crate) use handle::BYTES_PER_TICK;
-pub use host::{fastest_model, host_has_v2, host_lacks_for_v3, host_processor};
+pub use host::{fastest_model, host_lacks_for_v3, host_processor};
 
 /// No machine has more processors: a GICv2 serves eight.
 pub const CPUS_MAX: u8 = 8;

@@ -3,7 +3,6 @@
 
 use std::path::{Path, PathBuf};
 
-use machine::CpuModel;
 use quorate_guest::files::images::GuestFiles;
 use quorate_guest::files::solo::{STEP_NS, Solo, SoloError};
 use quorate_guest::settings::{Cluster, ConfigError, PC_CPU, PC_HARDWARE};
@@ -317,24 +316,27 @@ impl Debian {
     /// It does not boot.
     #[doc(hidden)]
     pub fn solo_as_released(&self, second_disk: &Path, cpus: u8, hardware: u8) -> Result<Solo, DebianError> {
-        let mut cluster = self.solo_cluster(&format!("[[guest.disk]]\nimage = {second_disk:?}\nraw = true\n"))?;
-        if cpus > 1 {
-            (cluster.guest.cpus, cluster.guest.cpus_max) = (Some(cpus), Some(cpus));
-        }
-        cluster.guest.hardware = cluster.guest.hardware.and(Some(hardware));
-        cluster.guest.choices.is_version_4 &= hardware == 4;
-        self.boot(&cluster, &GuestFiles::open(&cluster)?, &mut |_, _| {})
+        self.solo_with(second_disk, |guest| {
+            if cpus > 1 {
+                (guest.cpus, guest.cpus_max) = (Some(cpus), Some(cpus));
+            }
+            guest.hardware = guest.hardware.and(Some(hardware));
+            guest.choices.is_version_4 &= hardware == 4;
+        })
     }
 
-    /// As [`Debian::solo`] for a PC with one vCPU of this `model`.
+    /// The machine by itself with `second_disk`, after `change` has had its settings.
     ///
     /// # Errors
     /// It does not boot.
     #[doc(hidden)]
-    pub fn solo_with_cpu(&self, second_disk: &Path, model: CpuModel) -> Result<Solo, DebianError> {
+    pub fn solo_with(
+        &self,
+        second_disk: &Path,
+        change: impl FnOnce(&mut quorate_guest::settings::Guest),
+    ) -> Result<Solo, DebianError> {
         let mut cluster = self.solo_cluster(&format!("[[guest.disk]]\nimage = {second_disk:?}\nraw = true\n"))?;
-        cluster.guest.cpu = Some(model).filter(|it| *it != CpuModel::default());
-        cluster.guest.pc.iter_mut().for_each(|pc| pc.cpu = model);
+        change(&mut cluster.guest);
         self.boot(&cluster, &GuestFiles::open(&cluster)?, &mut |_, _| {})
     }
 

@@ -300,10 +300,7 @@ fn guest(config: &Config, genesis: Result<Option<Entry>, LogError>, needs_recove
     }
     let present = crate::running::device_config(&config.admin.socket).ok().flatten();
     let lacks_ports = present.as_ref().is_some_and(|it| !it.has_ports());
-    let is_slower = config.cluster.guest.is_pc()
-        && present
-            .as_ref()
-            .is_some_and(|it| it.revision() != machine::Revision::Third);
+    let is_older = (present.as_ref()).is_some_and(|it| it.clone().modernized(config.cluster.guest.is_pc()) != *it);
     match present.map(|present| present.changes_to(&files.device_config(&config.cluster, Some(&present)))) {
         Some(Err(error)) => Finding::new("guest", error.to_string(), Verdict::Wrong, error.fix()),
         Some(Ok(changes)) if !changes.is_empty() => {
@@ -317,9 +314,9 @@ fn guest(config: &Config, genesis: Result<Option<Entry>, LogError>, needs_recove
             Verdict::Look,
             "run `quorate guest apply` when you need no way back to the version before",
         ),
-        Some(Ok(_)) if is_slower => Finding::good(
+        Some(Ok(_)) if is_older => Finding::good(
             "guest",
-            "its files and settings match the log; `quorate guest apply` gives it a faster processor, which version 0.4.0 lacks",
+            "its files and settings match the log; `quorate guest apply` gives it what version 0.4.0 lacks: fewer writes, and on a PC a faster processor",
         ),
         Some(Ok(_)) => Finding::good("guest", "its files and settings match the log"),
         None => Finding::good(

@@ -42,6 +42,7 @@ impl Upgrade {
         let unknown = match crate::running::device_config(&self.socket)? {
             Some(it) if it.has_ports() && build::is_before_0_3(self.version.as_str()) => "ports",
             Some(it) if it.revision() == Revision::Third => "revision 3 of the processor",
+            Some(it) if it.has_open_grants() => "open grants",
             Some(it) if it.is_extended() => "settings for the guest's supervision",
             _ => return Ok(()),
         };

@@ -94,7 +94,7 @@ def again_and_again(clients, request):
 
 def postfix():
     """The server queues each message of 4 KB, and then discards it."""
-    clients = [logouts.enter_context(smtplib.SMTP(address, local_hostname="client", timeout=TIMEOUT_S)) for _ in range(connections)]
+    clients = [smtplib.SMTP(address, 2525, local_hostname="client", timeout=TIMEOUT_S) for _ in range(connections)]
     message = b"Subject: figures\r\n\r\n" + (b"x" * 78 + b"\r\n") * 50
     return again_and_again(clients, lambda _, client: client.sendmail("a@example.com", ["b@example.net"], message))
 

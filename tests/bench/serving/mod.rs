@@ -43,7 +43,7 @@ const HELD_OUT: [Load; 2] = [
 /// Nor these, which have a process for each client.
 const FORKING: [Load; 2] = [
     ("apache", Work::Server("apache", 80)),
-    ("postfix", Work::Server("postfix", 25)),
+    ("postfix", Work::Server("postfix", 2525)),
 ];
 
 /// What a client has seen.

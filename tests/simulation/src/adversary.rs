@@ -38,11 +38,11 @@ pub fn settle(world: &mut World) {
     assert!(world.happened.checkpoints > 0, "none is stored");
 }
 
-/// Entries of the next ten seconds: at least 10 a second while the guest runs.
+/// Grants of the next ten seconds: at least 10 a second while the guest runs.
 pub fn goes_on(world: &mut World) -> bool {
-    let before = world.log.end().0;
+    let before = world.grants;
     run(world, 10_000);
-    world.cluster_state.split().is_none() && world.log.end().0 - before >= 100
+    world.cluster_state.split().is_none() && world.grants - before >= 100
 }
 
 /// Run until there is a split.

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use quorate_protocol::log::NodeId;
-use quorate_protocol::replica::Readiness;
+use quorate_protocol::replica::{Readiness, Replica};
 
 use crate::dice::{MS, US};
 use crate::world::{Consent, Mutation, Violation, World};
@@ -204,6 +204,10 @@ fn an_empty_or_older_database_is_recovered_without_loss() {
         let dump = is_older.then(|| world.dump());
         // Running nodes take the loss of up to 30 s for a failover.
         run(&mut world, seed, if is_older && !restarts { 36_000 } else { 2_000 });
+        // An entry that no node has run may get lost.
+        while world.replica(NodeId(0)).map(Replica::applied) != Some(world.log.end()) {
+            run(&mut world, seed, 1);
+        }
         if restarts {
             restart_all(&mut world, |world, node| world.crash(node, false));
         }

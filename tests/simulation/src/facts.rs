@@ -43,6 +43,12 @@ pub enum Fact {
         index: Index,
         digest: [u8; 32],
     },
+    /// The sequencer has announced a horizon at this agreed time.
+    Announced { until: AgreedTime, at: u64 },
+    /// A node's executor runs the repeats of this entry's grant up to so many.
+    Repeated { node: NodeId, index: Index, repeats: u8 },
+    /// The entry after this one is committed, and leaves it so many repeats.
+    Cut { index: Index, repeats: u8 },
     /// A node let an output out.
     Emitted {
         node: NodeId,
@@ -153,10 +159,14 @@ pub struct Happened {
     pub readmissions: u64,
     /// Runs that ended because most agreed on a wrong state.
     pub beyond_votes: u64,
+    /// Horizons that nodes have run to; open grants that were cut, and those that a barrier has followed.
+    pub repeats: u64,
+    pub cuts_of_grants: u64,
+    pub open_takeovers: u64,
 }
 
 impl Happened {
-    pub fn counts(&self) -> [(&'static str, u64); 28] {
+    pub fn counts(&self) -> [(&'static str, u64); 31] {
         let mut all = self.clone();
         all.each().map(|(what, count)| (what, *count))
     }
@@ -168,7 +178,7 @@ impl Happened {
         }
     }
 
-    fn each(&mut self) -> [(&'static str, &mut u64); 28] {
+    fn each(&mut self) -> [(&'static str, &mut u64); 31] {
         [
             ("entries", &mut self.entries),
             ("inputs", &mut self.inputs),
@@ -198,6 +208,9 @@ impl Happened {
             ("splits", &mut self.splits),
             ("readmissions", &mut self.readmissions),
             ("beyond votes", &mut self.beyond_votes),
+            ("repeats", &mut self.repeats),
+            ("cuts of grants", &mut self.cuts_of_grants),
+            ("open takeovers", &mut self.open_takeovers),
         ]
     }
 }

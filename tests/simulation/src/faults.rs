@@ -121,7 +121,7 @@ fn flip(world: &mut World, node: NodeId) {
     }
 }
 
-fn crash_sequencer(world: &mut World) {
+pub fn crash_sequencer(world: &mut World) {
     if let Some(node) = world.sequencer() {
         let silent = world.dice.one_in(3);
         world.crash(node, silent);

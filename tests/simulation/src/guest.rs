@@ -3,12 +3,13 @@
 
 use quorate_guest::checkpoint::Draft;
 use quorate_guest::state::{Effect, Output, VOTE_EVERY_NS};
-use quorate_protocol::log::{AgreedTime, Entry, Index, NodeId, Payload};
+use quorate_protocol::log::{AgreedTime, Entry, Grant, Index, Input, NodeId, Payload};
 use quorate_protocol::replica::Activity;
 use quorate_protocol::replica::cluster_state::{ClusterEvent, ClusterState};
 use quorate_store::{Place, ReadableState};
 use serde::{Deserialize, Serialize};
 
+use crate::clock::EPOCH;
 use crate::dice::Dice;
 use crate::service::Network;
 
@@ -42,6 +43,8 @@ struct Registers {
     timer: Option<AgreedTime>,
     applied: Index,
     chain: [u8; 32],
+    /// How often that entry's grant has repeated.
+    repeats: u8,
 }
 
 /// What an entry brought forth.
@@ -59,6 +62,24 @@ pub struct Ran {
     pub differs: bool,
 }
 
+impl Ran {
+    /// This together with the repeats that have run `earlier`.
+    pub fn after(mut self, mut earlier: Ran) -> Ran {
+        let later = self.effects.into_iter();
+        earlier
+            .effects
+            .extend(later.map(|(ticks, effect)| (earlier.executed + ticks, effect)));
+        (self.effects, self.executed) = (earlier.effects, earlier.executed + self.executed);
+        self
+    }
+}
+
+/// The first entry of a guest with this `character`.
+pub fn genesis(character: u8, has_open_grants: bool) -> Entry {
+    let device_config = vec![4, u8::from(has_open_grants)].try_into().expect("it is short");
+    Entry::genesis([character; 32], AgreedTime(EPOCH)).outlining("0".parse().expect("a digit"), device_config)
+}
+
 impl Guest {
     pub fn new(genesis: &Entry) -> Guest {
         Guest {
@@ -71,18 +92,50 @@ impl Guest {
                 timer: None,
                 applied: genesis.index,
                 chain: genesis.chain.0,
+                repeats: 0,
             },
             memory: [[0; USED_BYTES]; BLOCKS],
             changed: [Index(0); BLOCKS],
-            cluster_state: ClusterState::default(),
+            cluster_state: ClusterState::at(genesis),
             network: Network::new(),
         }
     }
 
-    /// `salt` other than 0 makes it another machine.
+    /// The caller has run the repeats before `entry`. `salt` other than 0 makes it another machine.
     pub fn apply(&mut self, entry: &Entry, salt: u8) -> Ran {
-        let begin = self.registers.time;
+        let open = self.cluster_state.open_grant();
+        let began = open.map_or(self.registers.time, |open| open.grant.until);
         let turns = self.cluster_state.take_in(entry).unwrap_or_default();
+        let mut ran = self.run((&entry.inputs, entry.grant), turns, salt);
+        let registers = &mut self.registers;
+        (registers.applied, registers.chain, registers.repeats) = (entry.index, entry.chain.0, 0);
+        let takes_draft = ran.turns.iter().any(|turn| matches!(turn, ClusterEvent::Snapshot(_)));
+        let votes = takes_draft || began.0 / VOTE_EVERY_NS != registers.time.0 / VOTE_EVERY_NS;
+        ran.vote = votes.then(|| self.digest());
+        ran
+    }
+
+    /// Lets the last entry's grant repeat up to `horizon`.
+    pub fn repeat(&mut self, horizon: u8) -> Ran {
+        let mut all = self.ran(0, Vec::new(), Vec::new());
+        while let Some(open) = self
+            .cluster_state
+            .open_grant()
+            .filter(|_| self.registers.repeats < horizon)
+        {
+            self.registers.repeats += 1;
+            let until = open.after(self.registers.repeats);
+            all = self.run((&[], Grant { until, ..open.grant }), Vec::new(), 0).after(all);
+        }
+        all
+    }
+
+    pub fn repeats(&self) -> u8 {
+        self.registers.repeats
+    }
+
+    fn run(&mut self, (inputs, grant): (&[Input], Grant), turns: Vec<ClusterEvent>, salt: u8) -> Ran {
+        let begin = self.registers.time;
         let mut hash = blake3::Hasher::new();
         let at = usize::from(self.registers.state[7]) % BLOCKS;
         hash.update(&self.registers.state)
@@ -91,7 +144,7 @@ impl Guest {
         let mut effects: Vec<Effect> = turns.iter().filter_map(membership).collect();
         self.network.advance(begin);
         let mut frames: u32 = 0;
-        for input in &entry.inputs {
+        for input in inputs {
             if let Payload::Frame { bytes, .. } = &input.payload {
                 hash.update(bytes);
                 frames += 1;
@@ -105,13 +158,13 @@ impl Guest {
         self.cluster_state.ready().iter().for_each(|node| {
             hash.update(&node.0.to_le_bytes());
         });
-        let timer_fired = self.registers.timer.is_some_and(|timer| timer <= entry.grant.until);
-        let executed = self.work(entry, frames, timer_fired);
+        let timer_fired = self.registers.timer.is_some_and(|timer| timer <= grant.until);
+        let executed = self.work(grant, frames, timer_fired);
         hash.update(&executed.to_le_bytes())
             .update(&self.registers.work.to_le_bytes());
         hash.update(&self.registers.time.0.to_le_bytes());
         self.registers.state = *hash.finalize().as_bytes();
-        self.write(at, entry.index);
+        self.write(at, self.registers.applied.next());
         let Registers { state, time, timer, .. } = &mut self.registers;
         if timer.is_none() && state[3] < 200 {
             *timer = Some(AgreedTime(time.0 + u64::from(state[4]) * 1_000_000));
@@ -126,22 +179,26 @@ impl Guest {
                 self.registers.outputs = *hash.finalize().as_bytes();
             }
         }
-        (self.registers.applied, self.registers.chain) = (entry.index, entry.chain.0);
-        let takes_draft = turns.iter().any(|turn| matches!(turn, ClusterEvent::Snapshot(_)));
-        let votes = takes_draft || begin.0 / VOTE_EVERY_NS != self.registers.time.0 / VOTE_EVERY_NS;
+        Ran {
+            gateway_pending: frames > 0 && self.registers.state[5] < 16,
+            ..self.ran(executed, effects, turns)
+        }
+    }
+
+    fn ran(&self, executed: u64, effects: Vec<Effect>, turns: Vec<ClusterEvent>) -> Ran {
         Ran {
             executed,
             activity: self.activity(),
-            gateway_pending: frames > 0 && self.registers.state[5] < 16,
+            gateway_pending: false,
             digest: self.registers.state,
             effects: spread(effects, executed),
             turns,
-            vote: votes.then(|| self.digest()),
+            vote: None,
             differs: false,
         }
     }
 
-    fn work(&mut self, entry: &Entry, frames: u32, timer_fired: bool) -> u64 {
+    fn work(&mut self, grant: Grant, frames: u32, timer_fired: bool) -> u64 {
         let registers = &mut self.registers;
         if timer_fired {
             registers.timer = None;
@@ -154,9 +211,9 @@ impl Guest {
         if registers.character == 2 && timer_fired {
             registers.work += 8_000_000;
         }
-        let executed = registers.work.min(entry.grant.ticks);
+        let executed = registers.work.min(grant.ticks);
         registers.work -= executed;
-        registers.time = entry.grant.until;
+        registers.time = grant.until;
         executed
     }
 

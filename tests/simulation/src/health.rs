@@ -1,7 +1,7 @@
 //! Hosts that fail half-way. Each rule has a broken variant, which must fail its test.
 
 use quorate_membership::health::{Fitness, Part};
-use quorate_protocol::log::{Entry, Log};
+use quorate_protocol::log::Log;
 use quorate_protocol::replica::Readiness;
 
 use crate::clock::EPOCH;
@@ -275,12 +275,8 @@ fn a_node_beside_a_slow_witness_takes_a_lease_whose_last_term_it_has_missed() {
 /// How far the guest's clock or the log's real time get off, in milliseconds, while hosts lose their power in turn.
 fn time_error_ms(seed: u64, flaw: Flaw, wrong_ns: i64) -> u64 {
     let mut all = Monitors::new(seed, 3, flaw);
-    let behind = |Monitors { world, .. }: &Monitors| {
-        let last = Entry::decode(&world.log.memory.committed(world.log.end()).expect("it is the last one"));
-        (EPOCH + world.now)
-            .wrapping_sub(last.expect("it is whole").grant.until.0)
-            .cast_signed()
-    };
+    let behind =
+        |Monitors { world, .. }: &Monitors| (EPOCH + world.now).wrapping_sub(world.certain_until.0).cast_signed();
     let (wrong, before, mut error_ns) = (all.leader, behind(&all), 0);
     all.world.jump_wall(node(wrong), wrong_ns);
     for round in 0..9 {

@@ -37,6 +37,7 @@ mod pace;
 mod partial;
 mod partly_there;
 mod progress;
+mod quiet;
 mod reach;
 mod service;
 mod shortage;
@@ -72,11 +73,14 @@ fn run_without(seed: u64, mutation: Mutation, transcript: bool, skip: &Skip) -> 
     if seed % 7 == 6 {
         world.load_ns_max = 2_000 * MS; // long enough for the store to remove the checkpoint meanwhile
     }
-    if seed >= apart::FIRST_SEED {
+    if seed >= apart::FIRST_SEED && (!quiet::is_quiet(seed) || seed.is_multiple_of(4)) {
         apart::vary(&mut world, seed);
     }
-    world.visit(seed, [20, 100, 1_000][(seed % 3) as usize] * MS);
-    let result = storm(&mut world).and_then(|()| progress::recover(&mut world));
+    let result = match quiet::is_quiet(seed) {
+        true => quiet::storm(&mut world, seed),
+        false => storm(&mut world, seed),
+    };
+    let result = result.and_then(|()| progress::recover(&mut world));
     match result {
         Ok(()) => Ok(world),
         Err(violation) => Err(Box::new(Failure {
@@ -88,7 +92,8 @@ fn run_without(seed: u64, mutation: Mutation, transcript: bool, skip: &Skip) -> 
     }
 }
 
-fn storm(world: &mut World) -> Result<(), Violation> {
+fn storm(world: &mut World, seed: u64) -> Result<(), Violation> {
+    world.visit(seed, [20, 100, 1_000][(seed % 3) as usize] * MS);
     let calm = world.dice.between(20, 120) * MS;
     while world.now < FAULTS_NS && !world.beyond_votes {
         let next = world.now + world.dice.between(MS, calm);
@@ -135,7 +140,7 @@ fn check(seeds: impl Iterator<Item = u64>, expected: fn(&str, u64) -> RangeInclu
 fn usually(what: &str, runs: u64) -> RangeInclusive<u64> {
     match what {
         "beyond votes" => 0..=runs / 50,
-        "replaced" | "moves" => 0..=u64::MAX,
+        "replaced" | "moves" | "cuts of grants" | "open takeovers" => 0..=u64::MAX,
         "overtaken" | "late calls" | "trimmed" | "too late" => runs / 600..=u64::MAX,
         _ => runs / 8..=u64::MAX,
     }

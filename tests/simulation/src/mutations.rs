@@ -8,8 +8,12 @@ const SEEDS: u64 = 200;
 
 /// Seeds until `mutation` breaks `invariant`.
 fn notices(mutation: Mutation, invariant: &str) {
+    notices_from(0, mutation, invariant);
+}
+
+pub fn notices_from(first_seed: u64, mutation: Mutation, invariant: &str) {
     let mut others = Vec::new();
-    for seed in 0..SEEDS {
+    for seed in first_seed..first_seed + SEEDS {
         match run(seed, mutation, false) {
             Err(failure) if failure.violation.invariant == invariant => return,
             Err(failure) => others.push(failure.violation),

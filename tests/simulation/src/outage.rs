@@ -39,10 +39,9 @@ fn entries(world: &World, from: Index) -> Vec<Entry> {
     rows.iter().map(|row| Entry::decode(row).expect("an entry")).collect()
 }
 
-/// How far agreed time, and what the log says real time is, are ahead of true time, at the log's end.
+/// How far agreed time, and what the log says real time is, are ahead of true time, at the log's end or its horizon.
 fn ahead_ns(world: &World) -> (i64, i64) {
-    let end = entries(world, world.log.end())[0].grant.until.0;
-    let agreed = end as i64 - (EPOCH + world.now) as i64;
+    let agreed = world.certain_until.0 as i64 - (EPOCH + world.now) as i64;
     (agreed, agreed + world.cluster_state.ahead_ns())
 }
 

@@ -133,10 +133,10 @@ fn a_node_that_claims_the_last_term_does_not_stop_the_machine() {
             run(&mut world, 50);
         }
         run(&mut world, 3_000);
-        let before = world.log.end().0;
+        let before = world.grants;
         run(&mut world, 5_000);
-        let entries = world.log.end().0 - before;
-        assert!(entries >= 50, "{entries} entries in 5 s after {times} claims");
+        let grants = world.grants - before;
+        assert!(grants >= 50, "{grants} grants in 5 s after {times} claims");
     }
 }
 

@@ -11,8 +11,8 @@ use crate::world::{Mutation, World};
 const SEEDS: u64 = 5;
 /// Nodes wait for an answer for five seconds, notice after a lease that nothing gets into the log, and another one takes over.
 const BACK_WITHIN_MS: u64 = 4_000;
-/// So many entries a second an idle guest makes at least.
-const ENTRIES_PER_S: u64 = 10;
+/// So many grants a second an idle guest gets at least.
+const GRANTS_PER_S: u64 = 10;
 
 /// Three nodes on a store that answers in about 0.6 ms.
 pub fn calm(seed: u64) -> World {
@@ -36,10 +36,10 @@ pub fn run(world: &mut World, ms: u64) {
 fn goes_on(world: &mut World, what: &str) {
     run(world, BACK_WITHIN_MS);
     for second in 0..30 {
-        let before = world.log.end().0;
+        let before = world.grants;
         run(world, 1_000);
-        let entries = world.log.end().0 - before;
-        assert!(entries >= ENTRIES_PER_S, "{what}: {entries} entries in second {second}");
+        let grants = world.grants - before;
+        assert!(grants >= GRANTS_PER_S, "{what}: {grants} grants in second {second}");
     }
 }
 

@@ -6,6 +6,7 @@
 mod checkpoints;
 mod disk;
 mod history;
+mod horizons;
 mod mutation;
 mod outside;
 mod parting;
@@ -22,13 +23,13 @@ use std::time::Duration;
 
 use netbridge::egress::Policy;
 use quorate_guest::state::Effect;
-use quorate_protocol::log::{APPENDS_MAX, AgreedTime, Entry, Index, NodeId};
+use quorate_protocol::log::{APPENDS_MAX, AgreedTime, Entry, Index, NodeId, Term};
 use quorate_protocol::replica::cluster_state::{ClusterEvent, ClusterState};
-use quorate_protocol::replica::{Apart, Event, LogRequest, Now, PeerMessage, Readiness, Replica, Role, Votes};
+use quorate_protocol::replica::{Apart, Event, Horizon, LogRequest, Now, PeerMessage, Readiness, Replica, Role, Votes};
 use quorate_store::Retention;
 
 use crate::client::Client;
-use crate::clock::{Clock, EPOCH};
+use crate::clock::Clock;
 use crate::dice::{Dice, MS, Skip, US};
 use crate::facts::{Fact, Happened};
 use crate::fake_log::FakeLog;
@@ -131,6 +132,8 @@ enum Item {
     /// In the middle of an entry: which output of it, and what.
     Effect(Index, u32, Effect),
     Ran(Index, Ran, u64, Vec<Job>),
+    Horizon(NodeId, Horizon),
+    Repeated(Index, Ran, u64),
     /// The database does not have the machine.
     Missing,
 }
@@ -154,11 +157,18 @@ impl Ord for Scheduled {
     }
 }
 
+/// For an executor.
+enum Order {
+    Apply(Arc<Entry>),
+    /// Those of the last entry's grant, up to so many.
+    Repeats(u8),
+}
+
 struct Process {
     replica: Replica,
     guest: Guest,
-    /// Entries, and when the node learned of each (monotonic).
-    queue: VecDeque<(Arc<Entry>, u64)>,
+    /// With when the node learned of each (monotonic).
+    queue: VecDeque<(Order, u64)>,
     running: bool,
     readiness: Readiness,
     /// When each open question was asked (monotonic).
@@ -245,6 +255,8 @@ pub struct World {
     mutation: Mutation,
     /// The setting `catch_up = "fast"`.
     pub catches_up_fast: bool,
+    /// False: the shell is one of release 0.4.0, which knows no horizons.
+    pub has_horizons: bool,
     /// Lines of what happened, newest last; `None`: not wanted.
     pub transcript: Option<VecDeque<String>>,
     numbers: u64,
@@ -278,7 +290,14 @@ pub struct World {
     pub skip: Skip,
     /// Instructions granted by all entries.
     pub granted: u64,
-    /// Between two commits.
+    /// The entries, and the repeats before them.
+    pub grants: u64,
+    /// Agreed time at the end of the log, or at its horizon.
+    pub certain_until: AgreedTime,
+    /// Of the log's last entry.
+    newest: Index,
+    newest_term: Term,
+    /// Between two commits or horizons.
     pub longest_pause_ns: u64,
     committed_at: u64,
     /// (true time, node) of everybody who became sequencer.
@@ -298,7 +317,7 @@ impl World {
     pub fn new(seed: u64, nodes: u16, mutation: Mutation, transcript: bool) -> World {
         let mut dice = Dice::new(seed);
         let character = dice.between(0, 3) as u8;
-        let genesis = Entry::genesis([character; 32], AgreedTime(EPOCH));
+        let genesis = crate::guest::genesis(character, seed % 8 != 7);
         let mut log = FakeLog::new(&genesis, nodes, &mut dice);
         log.upsert = mutation == Mutation::Unfenced;
         let net = FakeNet::new(&mut dice);
@@ -326,6 +345,7 @@ impl World {
             dice,
             log,
             net,
+            cluster_state: ClusterState::at(&genesis),
             genesis,
             hosts,
             first_places: nodes,
@@ -338,11 +358,11 @@ impl World {
             wrong: BTreeSet::new(),
             mutation,
             catches_up_fast: false,
+            has_horizons: true,
             transcript: transcript.then(VecDeque::new),
             numbers: 0,
             healed: false,
             happened: Happened::default(),
-            cluster_state: ClusterState::default(),
             operator: Operator::default(),
             outside: None,
             policy,
@@ -360,6 +380,10 @@ impl World {
             draws: 0,
             skip: Skip::new(),
             granted: 0,
+            grants: 0,
+            certain_until: AgreedTime(0),
+            newest: Index(0),
+            newest_term: Term(0),
             longest_pause_ns: 0,
             committed_at: 0,
             reigns: Vec::new(),

@@ -250,13 +250,8 @@ impl GuestFiles {
         let fixed = cluster.fixed_digest(&fixed);
         let devices = DeviceConfig::of(fixed, (&disks, cd.as_ref(), &added), &macs(cluster), &networks(cluster))
             .with_ports_of(known)
-            .with_supervision(cluster.guest.supervision.clone());
-        let is_third = known.is_some_and(|it| it.revision() == Revision::Third) || cluster.guest.hardware >= Some(4);
-        let devices = if is_third {
-            devices.with_third_revision()
-        } else {
-            devices
-        };
+            .with_supervision(cluster.guest.supervision.clone())
+            .modernized_like(known, Revision::of_new(cluster.guest.hardware >= Some(4)));
         // No program that lacks ports has hardware version 3.
         if cluster.guest.version_3().is_some() {
             devices.with_ports()

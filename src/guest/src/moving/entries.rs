@@ -2,9 +2,12 @@
 
 use futures_util::future::try_join_all;
 use quorate_protocol::log::{APPENDS_MAX, Appended, Entry, Index, Log, LogError, Row};
+use quorate_protocol::replica::Start;
 use quorate_store::AnyLog;
 
 use super::{MoveError, Mover};
+use crate::checkpoint::{LoadError, load};
+use crate::state::Guest;
 
 /// Rows in one read.
 const PAGE: u32 = 1024;
@@ -14,35 +17,76 @@ fn decode(row: &Row) -> Result<Entry, MoveError> {
 }
 
 /// The entry at `index`, if `source` has it.
-pub(super) async fn at(source: &AnyLog, index: Index) -> Result<Option<Entry>, MoveError> {
+async fn at(source: &AnyLog, index: Index) -> Result<Option<Entry>, MoveError> {
     let rows = source.tail(index, 1).await.map_err(MoveError::Source)?;
     rows.first().filter(|row| row.index == index).map(decode).transpose()
 }
 
+/// The source's log at its `checkpoint`, or at its first entry. `None`: the source has removed that.
+pub(super) async fn start(mover: &Mover<'_>, checkpoint: Option<Index>) -> Result<Option<Start>, MoveError> {
+    let Some(index) = checkpoint else {
+        return Ok(Some(Start::at(mover.genesis)));
+    };
+    let description = match load::described(mover.source, index).await {
+        Ok((_, description)) => description,
+        Err(LoadError::Log(error)) => return Err(MoveError::Source(error)),
+        Err(_) => return Ok(None),
+    };
+    let roll = Guest::cluster_state_in(&description).map_err(|error| damaged(index, &error))?;
+    Ok(at(mover.source, index).await?.map(|end| Start { end, roll }))
+}
+
+fn damaged(index: Index, what: &impl ToString) -> MoveError {
+    let what = what.to_string();
+    MoveError::Source(LogError::Damaged { index, what })
+}
+
+/// The source's next rows after `last`.
+async fn page(source: &AnyLog, last: Index) -> Result<Vec<Row>, MoveError> {
+    let rows = source.tail(last.next(), PAGE).await.map_err(MoveError::Source)?;
+    match rows.first() {
+        Some(row) if row.index == last.next() => Ok(rows),
+        _ => Err(MoveError::Outrun),
+    }
+}
+
+/// Moves `last` on to the next `row`.
+fn follow(last: &mut Start, row: &Row) -> Result<(), MoveError> {
+    let entry = decode(row)?;
+    entry
+        .follows(&last.end)
+        .map_err(|error| MoveError::Source(error.at(row.index)))?;
+    let out_of_sequence = |input| damaged(row.index, &format!("input {input} is out of sequence"));
+    last.roll.take_in(&entry).map_err(out_of_sequence)?;
+    last.end = entry;
+    Ok(())
+}
+
+/// Moves `last` on to the entry at `index`, without copying.
+pub(super) async fn skip(source: &AnyLog, last: &mut Start, index: Index) -> Result<(), MoveError> {
+    while last.end.index < index {
+        let rows = page(source, last.end.index).await?;
+        let mut wanted = rows.iter().filter(|row| row.index <= index);
+        wanted.try_for_each(|row| follow(last, row))?;
+    }
+    Ok(())
+}
+
 /// Appends what the source has now after `last`, with which the target ends, and moves `last` on.
-pub(super) async fn copy(mover: &Mover<'_>, last: &mut Entry, copied: &impl Fn(u64)) -> Result<(), MoveError> {
+pub(super) async fn copy(mover: &Mover<'_>, last: &mut Start, copied: &impl Fn(u64)) -> Result<(), MoveError> {
     let end = mover.source.head().await.map_err(MoveError::Source)?.index;
-    while last.index < end {
-        let rows = mover.source.tail(last.index.next(), PAGE).await;
-        let rows = rows.map_err(MoveError::Source)?;
-        if rows.first().is_none_or(|row| row.index != last.index.next()) {
-            return Err(MoveError::Outrun);
-        }
+    while last.end.index < end {
+        let rows = page(mover.source, last.end.index).await?;
         let mut rest = &rows[..];
         while !rest.is_empty() {
             let sessions = usize::from(mover.target.keep_sessions(APPENDS_MAX).min(APPENDS_MAX));
             let of_term = rest
                 .iter()
                 .take(sessions)
-                .take_while(|row| row.term == last.term)
+                .take_while(|row| row.term == last.end.term)
                 .count();
             let some = rest.split_off(..of_term.max(1)).expect("they were counted");
-            for row in some {
-                let entry = decode(row)?;
-                let misfit = |error: quorate_protocol::log::CodecError| MoveError::Source(error.at(row.index));
-                entry.follows(last).map_err(misfit)?;
-                *last = entry;
-            }
+            some.iter().try_for_each(|row| follow(last, row))?;
             let is_written = match of_term {
                 0 => mover
                     .target

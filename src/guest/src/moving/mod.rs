@@ -71,7 +71,8 @@ pub enum Stage {
 /// What the target has.
 #[derive(Debug)]
 pub struct Copied {
-    last: Entry,
+    /// With the cluster state, which the barrier needs.
+    last: quorate_protocol::replica::Start,
     checkpoint: Option<Index>,
     /// In which this process holds the target's lease.
     term: Term,
@@ -137,7 +138,7 @@ impl Mover<'_> {
         let (mut steps, claim) = (Steps::new(self, &drop), has.term.0);
         steps.has = has;
         match moving::switch(&mut steps, claim).await {
-            Ok(()) => Ok(steps.has.last),
+            Ok(()) => Ok(steps.has.last.end),
             Err(Failed::Stays(error)) => Err(error),
             Err(Failed::Paused(error)) => Err(MoveError::Paused(Box::new(error))),
         }

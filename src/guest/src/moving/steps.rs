@@ -4,7 +4,8 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
 use quorate_membership::moving::{Last, Seen, Side, Stores};
-use quorate_protocol::log::{Appended, Entry, Grant, Head, Index, Lease, Log, LogError, NodeId, Term};
+use quorate_protocol::log::{Appended, Entry, Head, Index, Lease, Log, LogError, NodeId, Term};
+use quorate_protocol::replica::Start;
 use quorate_store::{AnyLog, Restore, Store};
 
 use super::{Copied, MoveError, Mover, checkpoint, entries};
@@ -41,7 +42,7 @@ impl<'a, F: Fn(u64)> Steps<'a, F> {
     pub(super) fn new(mover: &'a Mover<'a>, copied: &'a F) -> Steps<'a, F> {
         Steps {
             has: Copied {
-                last: mover.genesis.clone(),
+                last: Start::at(mover.genesis),
                 checkpoint: None,
                 term: Term(0),
             },
@@ -65,7 +66,7 @@ impl<'a, F: Fn(u64)> Steps<'a, F> {
             let begun = Instant::now();
             entries::copy(self.mover, &mut has.last, self.copied).await?;
             for header in self.mover.source.agreed().await.map_err(MoveError::Source)? {
-                if Some(header.index) > has.checkpoint && header.index <= has.last.index {
+                if Some(header.index) > has.checkpoint && header.index <= has.last.end.index {
                     checkpoint::copy(self.mover, has.checkpoint, header.index, self.copied).await?;
                     has.checkpoint = Some(header.index);
                 }
@@ -115,23 +116,18 @@ impl<F: Fn(u64)> Stores for Steps<'_, F> {
 
     /// Contents that the target has already are not written again.
     async fn fill(&mut self, claim: u64) -> Result<(), MoveError> {
-        let Mover {
-            source,
-            target,
-            genesis,
-            ..
-        } = *self.mover;
+        let Mover { source, target, .. } = *self.mover;
         target.clear_in(Term(claim)).await.map_err(MoveError::Target)?;
         if self.watch(Side::Target).await?.term != claim {
             return Err(MoveError::Contended);
         }
         let newest = source.agreed().await.map_err(MoveError::Source)?.pop();
-        (self.has.checkpoint, self.has.last) = (newest.map(|header| header.index), genesis.clone());
+        self.has.checkpoint = newest.map(|header| header.index);
+        self.has.last = (entries::start(self.mover, self.has.checkpoint).await?).ok_or(MoveError::Outrun)?;
         if let Some(index) = self.has.checkpoint {
-            self.has.last = entries::at(source, index).await?.ok_or(MoveError::Outrun)?;
             checkpoint::copy(self.mover, None, index, self.copied).await?;
             target
-                .put_row(self.has.last.to_row_again())
+                .put_row(self.has.last.end.to_row_again())
                 .await
                 .map_err(MoveError::Target)?;
         }
@@ -142,17 +138,25 @@ impl<F: Fn(u64)> Stores for Steps<'_, F> {
         let Mover { source, target, .. } = *self.mover;
         // A log is cleared from its checkpoints and its oldest entries on.
         let newest = target.agreed().await.map_err(MoveError::Target)?.pop();
-        let first = newest.map_or(Index(1), |header| header.index);
+        let checkpoint = newest.map(|header| header.index);
+        let first = checkpoint.unwrap_or(Index(1));
         let (rows, head) = tokio::try_join!(target.tail(first, 1), target.head()).map_err(MoveError::Target)?;
         let is_whole = rows.first().is_some_and(|row| row.index == first);
-        let last = entries::at(source, head.index).await?;
-        let last = last.filter(|last| is_whole && last.id == head.id);
-        Ok(last.map(|last| self.has.last = last).is_some())
+        let Some(mut last) = entries::start(self.mover, checkpoint).await?.filter(|_| is_whole) else {
+            return Ok(false);
+        };
+        match entries::skip(source, &mut last, head.index).await {
+            Ok(()) if last.end.id == head.id => self.has.last = last,
+            Ok(()) | Err(MoveError::Outrun) => return Ok(false),
+            Err(error) => return Err(error),
+        }
+        Ok(true)
     }
 
     async fn copy_entries(&mut self) -> Result<Last, MoveError> {
         entries::copy(self.mover, &mut self.has.last, self.copied).await?;
-        let (last, own) = (&self.has.last, barrier_id(self.has.last.term, &self.mover.target_id));
+        let last = &self.has.last.end;
+        let own = barrier_id(last.term, &self.mover.target_id);
         Ok(Last {
             term: last.term.0,
             leads_elsewhere: last.id != own && last.id >> 64 == own >> 64,
@@ -163,8 +167,8 @@ impl<F: Fn(u64)> Stores for Steps<'_, F> {
         if self.begun.elapsed() > BARRIER_WITHIN {
             return Err(MoveError::Contended);
         }
-        let (keys, last, term) = (self.mover.keys, &self.has.last, Term(term));
-        let grant = Grant { ticks: 0, ..last.grant };
+        let (keys, last, term) = (self.mover.keys, &self.has.last.end, Term(term));
+        let grant = self.has.last.roll.barrier_grant(last);
         let mut barrier = Entry::by(
             keys.me(),
             last,

@@ -7,7 +7,7 @@
 //!   N + 3  this node's vote on it, and the word that it is stored
 //! ```
 
-use quorate_protocol::log::{Appended, Entry, Grant, Input, InputId, Keys, Payload, Term};
+use quorate_protocol::log::{Appended, Entry, Input, InputId, Keys, Payload, Term};
 use quorate_store::{AGREED, Restore, Store};
 
 use super::restore::{RestoreError, Writer};
@@ -39,12 +39,13 @@ impl Writer<'_> {
             incarnation,
             sequence,
         });
+        let grant = guest.cluster_state().barrier_grant(&last);
         let mut next = |payloads: Vec<Payload>| {
             let inputs = payloads
                 .into_iter()
                 .zip(&mut ids)
                 .map(|(payload, id)| Input { id, payload });
-            let (id, grant) = (uuid::Uuid::new_v4().as_u128(), Grant { ticks: 0, ..last.grant });
+            let id = uuid::Uuid::new_v4().as_u128();
             last = Entry::by(origin, &last, (claim, id), inputs.collect(), grant);
             keys.sign_entry(&mut last, Vec::new());
             last.clone()

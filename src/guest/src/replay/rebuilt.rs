@@ -58,6 +58,16 @@ impl ReplayObserver for () {
 #[derive(Debug)]
 pub struct Part {
     entry: Entry,
+    /// It is `None` only between two of them.
+    running: Option<Running>,
+    /// Of the repeats that have run.
+    earlier: Option<Outcome>,
+}
+
+/// A repeat of the open grant before an entry, or the entry's own grant.
+#[derive(Debug)]
+struct Running {
+    is_repeat: bool,
     begun: Begun,
     pieces: Pieces,
 }
@@ -81,6 +91,10 @@ impl Rebuilt {
     /// The entry does not follow the last one; or `observer` failed, and then the guest cannot be used any more.
     pub fn apply(&mut self, entry: Entry, observer: &mut dyn ReplayObserver) -> Result<Outcome, ReplayError> {
         self.check(&entry)?;
+        let mut earlier = None;
+        while self.guest.repeats_before(&entry) {
+            earlier = Some(self.repeat(&entry, observer)?.after(earlier));
+        }
         let began = self.guest.time();
         let begun = self.guest.begin(&entry);
         let outputs = self.guest.machine_mut().apply(&begun.entry);
@@ -88,6 +102,21 @@ impl Rebuilt {
         let outcome = self.guest.finish(&entry, begun, outputs);
         observer.outside(&entry, began, &outcome)?;
         self.last = entry;
+        Ok(outcome.after(earlier))
+    }
+
+    /// Runs a repeat of an open grant before the `next` entry. To `observer` it is that entry without inputs.
+    fn repeat(&mut self, next: &Entry, observer: &mut dyn ReplayObserver) -> Result<Outcome, ReplayError> {
+        let (began, begun) = (self.guest.time(), self.guest.begin_repeat());
+        let entry = Entry {
+            inputs: Vec::new(),
+            signatures: None,
+            ..*next
+        };
+        let outputs = self.guest.machine_mut().apply(&begun.entry);
+        observer.machine(&entry, began, &begun.entry, &outputs)?;
+        let outcome = self.guest.finish_repeat(begun, outputs);
+        observer.outside(&entry, began, &outcome)?;
         Ok(outcome)
     }
 
@@ -120,22 +149,58 @@ impl Rebuilt {
     /// It does not follow the last one.
     pub fn begin(&mut self, entry: Entry) -> Result<Part, ReplayError> {
         self.check(&entry)?;
-        let begun = self.guest.begin(&entry);
+        let (running, earlier) = (Some(self.begin_running(&entry)), None);
+        Ok(Part {
+            entry,
+            running,
+            earlier,
+        })
+    }
+
+    fn begin_running(&mut self, entry: &Entry) -> Running {
+        let is_repeat = self.guest.repeats_before(entry);
+        let begun = match is_repeat {
+            true => self.guest.begin_repeat(),
+            false => self.guest.begin(entry),
+        };
         let pieces = self.guest.machine_mut().begin_pieces(&begun.entry);
-        Ok(Part { entry, begun, pieces })
+        Running {
+            is_repeat,
+            begun,
+            pieces,
+        }
+    }
+
+    /// If `part` is in a repeat, this runs the rest of the repeat, and begins what follows. False: it is in the entry's own grant.
+    fn leave_repeat(&mut self, part: &mut Part) -> bool {
+        let Some(repeat) = part.running.take_if(|it| it.is_repeat) else {
+            return false;
+        };
+        let outputs = self.guest.machine_mut().end_pieces(repeat.pieces);
+        let outcome = self.guest.finish_repeat(repeat.begun, outputs);
+        part.earlier = Some(outcome.after(part.earlier.take()));
+        part.running = Some(self.begin_running(&part.entry));
+        true
     }
 
     /// Runs a piece of the entry: returns the instructions executed, or `None` if nothing is left but [`Rebuilt::end`].
     pub fn run_piece(&mut self, part: &mut Part) -> Option<u64> {
-        self.guest.machine_mut().run_piece(&mut part.pieces)
+        loop {
+            let executed = self.guest.machine_mut().run_piece(&mut part.running.as_mut()?.pieces);
+            if executed.is_some() || !self.leave_repeat(part) {
+                return executed;
+            }
+        }
     }
 
     /// Runs what is left of the entry.
-    pub fn end(&mut self, part: Part) -> Outcome {
-        let outputs = self.guest.machine_mut().end_pieces(part.pieces);
-        let outcome = self.guest.finish(&part.entry, part.begun, outputs);
+    pub fn end(&mut self, mut part: Part) -> Outcome {
+        while self.leave_repeat(&mut part) {}
+        let Running { begun, pieces, .. } = part.running.expect("the entry follows its repeats");
+        let outputs = self.guest.machine_mut().end_pieces(pieces);
+        let outcome = self.guest.finish(&part.entry, begun, outputs);
         self.last = part.entry;
-        outcome
+        outcome.after(part.earlier)
     }
 
     /// The last entry applied.

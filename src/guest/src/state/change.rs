@@ -271,9 +271,7 @@ impl Guest {
 
     /// That of a new log.
     pub(crate) fn use_latest_revision(&mut self) {
-        let is_third = self.machine.is_version_4();
-        self.machine
-            .set_revision(if is_third { Revision::Third } else { Revision::Second });
+        self.machine.set_revision(Revision::of_new(self.machine.is_version_4()));
     }
 
     fn change_devices(&mut self) {

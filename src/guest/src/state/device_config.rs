@@ -49,6 +49,8 @@ pub struct DeviceConfig {
 /// What the first three formats have no place for.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Extension {
+    /// It comes first, for [`EncodedDeviceConfig::has_open_grants`].
+    has_open_grants: bool,
     pub(crate) supervision: Supervision,
     has_third_revision: bool,
 }
@@ -228,12 +230,27 @@ impl DeviceConfig {
         }
     }
 
-    /// The same for a PC with the third revision.
+    /// The same with open grants, and with the third revision if it `is_pc`: what `quorate guest apply` makes of a machine of 0.4.0.
     #[doc(hidden)]
     #[must_use]
-    pub fn with_third_revision(mut self) -> DeviceConfig {
-        self.extension.has_third_revision = true;
+    pub fn modernized(mut self, is_pc: bool) -> DeviceConfig {
+        self.extension.has_open_grants = true;
+        self.extension.has_third_revision |= is_pc;
         self
+    }
+
+    /// The same with the grants and the revision of the guest that is `known`, or of a new one. A revision is never below `least`.
+    pub(crate) fn modernized_like(mut self, known: Option<&DeviceConfig>, least: Revision) -> DeviceConfig {
+        self.extension.has_open_grants = known.is_none_or(DeviceConfig::has_open_grants);
+        self.extension.has_third_revision = [Some(least), known.map(Self::revision)].contains(&Some(Revision::Third));
+        self
+    }
+
+    /// Whether time can pass without a commit.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_open_grants(&self) -> bool {
+        self.extension.has_open_grants
     }
 
     /// Whether it needs a program of release 0.5.0 or later.
@@ -471,6 +488,9 @@ impl DeviceConfig {
         }
         if !self.extension.has_third_revision && next.extension.has_third_revision {
             lines.push("processor: revision 3".to_owned());
+        }
+        if !self.has_open_grants() && next.has_open_grants() {
+            lines.push("log: open grants".to_owned());
         }
         if self.extension.supervision != next.extension.supervision {
             let [old, new] = [self, next].map(|it| toml::Value::Table(it.extension.supervision.keys()));

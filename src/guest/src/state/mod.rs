@@ -18,8 +18,10 @@ mod inputs;
 mod network;
 mod network_config;
 mod nic;
+mod outcome;
 mod people;
 mod port;
+mod repeats;
 mod saved;
 mod stopped;
 mod supervisor;
@@ -28,14 +30,12 @@ mod supervisor;
 pub(crate) mod test;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
 
 use machine::state::parts::{Block, Mark};
 use machine::strict::{Accesses, HalError};
 use machine::whole::{AsWhole, Definition};
 use machine::{Machine, State};
-use quorate_protocol::log::{ActRef, AgreedTime, Entry, Index, NodeId, Payload};
-use quorate_protocol::replica::Activity;
+use quorate_protocol::log::{ActRef, AgreedTime, Entry, Grant, Index, NodeId, Payload};
 use quorate_protocol::replica::cluster_state::{ClusterEvent, ClusterState};
 
 use change::{Changes, DeviceConfigs, Fitted};
@@ -50,6 +50,9 @@ pub use digest::LateDigest;
 pub use error::GuestError;
 pub use network::{Dropped, Translation};
 pub use network_config::NetworkConfig;
+#[doc(hidden)]
+pub use outcome::append_serial;
+pub use outcome::{Effect, Outcome, Output};
 #[doc(hidden)]
 pub use port::Port;
 pub use saved::{GuestAssembly, Saved};
@@ -68,130 +71,18 @@ pub use DeviceConfigError as OutlineError;
 /// Every node votes on the digest of its state once in this much agreed time, in nanoseconds.
 pub const VOTE_EVERY_NS: u64 = 1_000_000_000;
 
-/// One frame or packet for the world, as every node computed it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Output {
-    /// The guest's network card that sent it, from 0.
-    pub nic: u8,
-    /// The IP packet (mode `nat`) or Ethernet frame (mode `l2`).
-    pub bytes: Vec<u8>,
-    /// The node that took the flow's last inbound packet.
-    pub owner: Option<NodeId>,
-    /// Names the flow.
-    pub flow: u64,
-    /// It is a TCP segment.
-    pub tcp: bool,
-    /// The guest began to talk, not the other end. Nobody knows in mode `l2`.
-    pub by_guest: bool,
-}
-
-impl Output {
-    /// A translated packet of network card `nic`.
-    #[must_use]
-    pub fn of(nic: u8, packet: nat::PacketOut) -> Output {
-        Output {
-            nic,
-            bytes: packet.bytes,
-            owner: packet.owner.map(|node| NodeId(node.0)),
-            flow: packet.flow,
-            tcp: packet.tcp,
-            by_guest: packet.by_guest,
-        }
-    }
-}
-
-/// An action outside the guest that an entry requires.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Effect {
-    /// Let this out, if it is this node's turn.
-    Emit(Output),
-    /// A flow is reached through `node` from here on.
-    Moved {
-        /// Of which network card.
-        nic: u8,
-        /// Which flow.
-        flow: u64,
-        /// Through whom.
-        node: NodeId,
-    },
-    /// The other end of a flow has all that was sent to it before this TCP sequence number.
-    Acknowledged {
-        /// Of which network card.
-        nic: u8,
-        /// Which flow.
-        flow: u64,
-        /// Of the next octet it waits for.
-        number: u32,
-    },
-    /// Who may emit from here on.
-    Membership {
-        /// The nodes, ascending.
-        ready: Vec<NodeId>,
-        /// The sequencer that wrote the last membership.
-        leader: Option<NodeId>,
-    },
-}
-
-/// The results of applying an entry.
-#[derive(Debug)]
-pub struct Outcome {
-    /// In order.
-    pub effects: Vec<Effect>,
-    /// Agreed time of each [`Effect::Emit`] among them.
-    pub emitted_at: Vec<AgreedTime>,
-    /// What the guest wrote to its serial ports.
-    pub serial: Vec<machine::SerialOut>,
-    /// What it does now.
-    pub activity: Activity,
-    /// Instructions it executed.
-    pub executed: u64,
-    /// Dropped packets and frames.
-    pub dropped: u32,
-    /// What the translation has dropped, and why.
-    pub drops: Vec<Dropped>,
-    /// The guest has used an IP address on this NIC that is not its own.
-    pub wrong_source: Option<(u8, IpAddr)>,
-    /// The changes to the roll in this entry.
-    pub turns: Vec<ClusterEvent>,
-    /// The digest of the state after this entry is voted on.
-    pub vote: bool,
-    /// The translation failed, and all flows are forgotten: the place in the program, and the error.
-    pub network_failure: Option<String>,
-}
-
 /// An entry of which the network's part is done and the machine's is not.
 #[derive(Debug)]
 pub struct Begun {
     /// What the machine has to apply.
     pub entry: machine::Entry,
+    /// The end of the entry before.
     began: AgreedTime,
     /// The machine's count before it.
     resets: u64,
     outcome: Outcome,
-}
-
-impl Outcome {
-    /// Nothing yet.
-    fn new() -> Outcome {
-        Outcome {
-            effects: Vec::new(),
-            emitted_at: Vec::new(),
-            serial: Vec::new(),
-            activity: Activity::Busy,
-            executed: 0,
-            dropped: 0,
-            drops: Vec::new(),
-            wrong_source: None,
-            turns: Vec::new(),
-            vote: false,
-            network_failure: None,
-        }
-    }
-
-    fn emit(&mut self, output: Output, at: nat::AgreedTime) {
-        self.effects.push(Effect::Emit(output));
-        self.emitted_at.push(AgreedTime(at.0));
-    }
+    /// Of the repeats that [`Guest::begin`] has run.
+    repeated: Option<Outcome>,
 }
 
 /// The machine, the translation, and the data in transit between them.
@@ -209,6 +100,8 @@ pub struct Guest {
     restart: Option<Restart>,
     applied: Index,
     chain: [u8; 32],
+    /// How often the grant of that entry has repeated.
+    repeats: u8,
 }
 
 impl Guest {
@@ -246,6 +139,7 @@ impl Guest {
             stopped: None,
             applied: genesis.index,
             chain: genesis.chain.0,
+            repeats: 0,
         })
     }
 
@@ -303,6 +197,13 @@ impl Guest {
     #[doc(hidden)]
     pub fn apply_with_care(&mut self, entry: &Entry, care: Care, show: &mut dyn FnMut(&Effect)) -> Outcome {
         let mut begun = self.begin(entry);
+        begun.repeated.iter().flat_map(|it| &it.effects).for_each(&mut *show);
+        let outputs = self.run(&mut begun, care, show);
+        self.finish(entry, begun, outputs)
+    }
+
+    /// The machine's part of what has `begun`.
+    fn run(&mut self, begun: &mut Begun, care: Care, show: &mut dyn FnMut(&Effect)) -> machine::Outputs {
         begun.outcome.effects.iter().for_each(&mut *show);
         let Guest {
             machine,
@@ -321,7 +222,7 @@ impl Guest {
             }
             outcome.effects[shown..].iter().for_each(&mut *show);
         };
-        let outputs = match care {
+        match care {
             Care::Usual | Care::Portable => {
                 machine.apply_with(&begun.entry, &mut |frame| send(frame, &mut begun.outcome))
             }
@@ -337,18 +238,19 @@ impl Guest {
                     (begun.outcome.emitted_at.len() as u64) < outputs
                 })
             }
-        };
-        self.finish(entry, begun, outputs)
+        }
     }
 
-    /// The first half of [`Guest::apply`]: prepares the inputs for the machine. The caller then runs them on the machine,
-    /// as a whole or in pieces.
+    /// The first half of [`Guest::apply`]: runs what is left of an open grant before `entry`, and prepares the inputs for the machine.
+    /// The caller then runs them on the machine, as a whole or in pieces.
     ///
     /// # Panics
     /// Like [`Guest::apply`].
     pub fn begin(&mut self, entry: &Entry) -> Begun {
         assert_eq!(entry.index, self.applied.next(), "entries are applied in order");
         assert_eq!(entry.previous.0, self.chain, "the entry belongs to this history");
+        let open = self.cluster_state.open_grant();
+        let (began, repeated) = (open.map_or(self.time(), |it| it.grant.until), self.repeat_until(entry));
         self.change();
         let begin = nat::AgreedTime(self.machine.time().0);
         let mut outcome = Outcome::new();
@@ -377,27 +279,57 @@ impl Guest {
             has_new_author: (1..self.cluster_state.marks().incarnation(entry.author)).contains(&author),
             is_cutover: outcome.turns.contains(&ClusterEvent::Switched),
         };
-        self.machine.set_real_time(moment.ahead_ns);
-        let guest = (&self.machine, present(&self.changes));
-        self.restart = self.supervisor.begin(moment, guest, &mut inputs);
-        self.networks.pass_ports(&mut inputs, &self.machine);
+        self.supervise(moment, &mut inputs);
         if self.machine.options().aware {
             inputs.push(told(entry, self.machine.time(), &self.cluster_state));
         }
+        Begun {
+            repeated,
+            ..self.begun((inputs, entry.grant), began, outcome)
+        }
+    }
+
+    /// Adds the `inputs` of the supervisor, and passes all frames through the ports.
+    fn supervise(&mut self, moment: Moment, inputs: &mut Vec<machine::Input>) {
+        self.machine.set_real_time(moment.ahead_ns);
+        let guest = (&self.machine, present(&self.changes));
+        self.restart = self.supervisor.begin(moment, guest, inputs);
+        self.networks.pass_ports(inputs, &self.machine);
+    }
+
+    fn begun(&self, (inputs, grant): (Vec<machine::Input>, Grant), began: AgreedTime, outcome: Outcome) -> Begun {
         let grant = machine::Grant {
-            ticks: machine::Ticks(entry.grant.ticks),
-            until: machine::AgreedTime(entry.grant.until.0),
+            ticks: machine::Ticks(grant.ticks),
+            until: machine::AgreedTime(grant.until.0),
         };
         Begun {
             entry: machine::Entry { inputs, grant },
-            began: AgreedTime(begin.0),
+            began,
             resets: self.machine.counters().resets,
             outcome,
+            repeated: None,
         }
     }
 
     /// The second half: processes the machine's `outputs`. Some of their frames may have been sent before.
-    pub fn finish(&mut self, entry: &Entry, begun: Begun, mut outputs: machine::Outputs) -> Outcome {
+    pub fn finish(&mut self, entry: &Entry, mut begun: Begun, outputs: machine::Outputs) -> Outcome {
+        let (began, repeated) = (begun.began, begun.repeated.take());
+        let mut outcome = self.conclude(entry.index, begun, outputs);
+        // At a switch, too, some nodes may go on with a machine that was restored.
+        let takes_draft = outcome
+            .turns
+            .iter()
+            .any(|turn| matches!(turn, ClusterEvent::Snapshot(_) | ClusterEvent::Switched));
+        if takes_draft {
+            self.machine.settle();
+        }
+        outcome.vote |= takes_draft || began.0 / VOTE_EVERY_NS != self.machine.time().0 / VOTE_EVERY_NS;
+        (self.applied, self.chain) = (entry.index, entry.chain.0);
+        outcome.after(repeated)
+    }
+
+    /// What the entry at `index` and the repeats before it have in common at their end.
+    fn conclude(&mut self, index: Index, begun: Begun, mut outputs: machine::Outputs) -> Outcome {
         let mut outcome = begun.outcome;
         for frame in outputs.frames {
             if !self.supervisor.takes(&frame, present(&self.changes)) {
@@ -410,18 +342,8 @@ impl Guest {
             has_failed: outputs.failure.is_some(),
         };
         self.supervisor.finish(&self.machine, ended, &mut outputs.serial);
-        // At a switch, too, some nodes may go on with a machine that was restored.
-        let takes_draft = outcome
-            .turns
-            .iter()
-            .any(|turn| matches!(turn, ClusterEvent::Snapshot(_) | ClusterEvent::Switched));
-        if takes_draft {
-            self.machine.settle();
-        }
         let reset = begun.entry.inputs.iter().any(inputs::restarts);
-        let due = begun.began.0 / VOTE_EVERY_NS != self.machine.time().0 / VOTE_EVERY_NS;
-        outcome.vote = self.note_failure(entry.index, reset, outputs.failure) || takes_draft || due;
-        (self.applied, self.chain) = (entry.index, entry.chain.0);
+        outcome.vote = self.note_failure(index, reset, outputs.failure);
         (outcome.serial, outcome.executed) = (outputs.serial, outputs.executed.0);
         outcome.activity = activity(outputs.activity);
         outcome

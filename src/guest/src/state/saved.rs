@@ -40,7 +40,7 @@ const FORMAT_PLAIN_SETTINGS: u8 = 4;
 const FORMAT_SETTINGS: u8 = 5;
 /// That of a guest whose NICs have ports.
 const FORMAT_PORTS: u8 = 6;
-/// That of a guest with an agent's port, with settings for its supervision, or with the third revision of a PC's processor.
+/// That of a guest with an agent's port, settings for its supervision, open grants, or the third revision of a PC's processor.
 const FORMAT_SUPERVISED: u8 = 7;
 pub(super) const FORMATS: RangeInclusive<u8> = FORMAT_PLAIN..=FORMAT_SUPERVISED;
 
@@ -57,12 +57,14 @@ pub struct Saved {
 }
 
 /// What the earlier formats lack.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Supervised {
     /// See [`DeviceConfigs::extensions`].
     settings: [Extension; 2],
     /// `None`: it is replicated only from the next entry on.
     supervisor: Option<Supervisor>,
+    /// See [`Guest::repeats`].
+    repeats: u8,
 }
 
 impl Supervised {
@@ -114,8 +116,9 @@ impl Guest {
         let supervised = Supervised {
             settings: settings.unwrap_or_default(),
             supervisor: self.supervisor.is_replicated().then(|| self.supervisor.clone()),
+            repeats: self.repeats,
         };
-        (supervised.supervisor.is_some() || supervised.settings != <[Extension; 2]>::default()).then_some(supervised)
+        (supervised != Supervised::default()).then_some(supervised)
     }
 
     pub(super) fn rest(&self) -> Rest {
@@ -169,6 +172,7 @@ impl Guest {
         (stopped, supervised): (Option<Stopped>, Option<Supervised>),
     ) -> Result<Guest, GuestError> {
         let devices = fitted.changes.as_ref().map(|it| it.device_configs.present());
+        let repeats = supervised.as_ref().map_or(0, |it| it.repeats);
         let supervisor = supervised.and_then(|it| it.supervisor);
         let supervisor =
             supervisor.unwrap_or_else(|| Supervisor::beside(&machine, devices, rest.cluster_state.ahead_ns()));
@@ -184,6 +188,7 @@ impl Guest {
             stopped,
             applied,
             chain,
+            repeats,
         })
     }
 

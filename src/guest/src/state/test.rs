@@ -3,6 +3,7 @@
 
 mod change;
 mod linux;
+mod repeats;
 mod seats;
 mod story;
 mod supervision;
@@ -14,6 +15,8 @@ pub(crate) use story::*;
 use quorate_protocol::log::order::Session;
 use quorate_protocol::log::signing::NodeKey;
 use quorate_protocol::log::{Act, Button, Operator};
+
+use quorate_protocol::replica::Activity;
 
 use super::*;
 use quorate_protocol::log::StateDigest;

@@ -6,7 +6,6 @@ use std::net::IpAddr;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use machine::Revision;
 use quorate_guest::files::fetched;
 use quorate_guest::files::images::{GuestFiles, networks};
 use quorate_guest::files::stored::GuestFile;
@@ -32,7 +31,8 @@ const RESCAN: &str = "the guest finds new devices when it boots, or when it scan
     echo 1 > /sys/bus/pci/rescan   # on a PC, or with virtio = \"pci\"\n  \
     cd /sys/bus/platform; for d in devices/*virtio*; do echo ${d#*/} > drivers_probe; done   # otherwise\n";
 const WITH_PORTS: &str = "with ports, this machine cannot go back to version 0.2.0\n";
-const WITH_THIRD_REVISION: &str = "revision 3 of the processor switches between processes faster; with it, this machine cannot go back to version 0.4.0\n";
+const MODERNIZED: &str = "with open grants, a quiet guest makes its hosts write less, and revision 3 of a PC's processor switches between processes \
+    faster; with either, this machine cannot go back to version 0.4.0\n";
 
 /// The host on which the command runs.
 pub struct Host {
@@ -251,20 +251,30 @@ impl Planned {
         }))
     }
 
-    /// The same for the third revision of a PC's processor.
-    pub(super) fn take_third_revision(&mut self) -> Result<Option<Difference>, Failure> {
-        let device_config = self.device_config.as_ref().map(DeviceConfig::decode).transpose()?;
-        let is_older = |it: &DeviceConfig| self.cluster.guest.is_pc() && it.revision() != Revision::Third;
-        let Some(device_config) = device_config.filter(is_older) else {
-            return Ok(None);
+    /// The same for [`DeviceConfig::modernized`].
+    pub(super) fn modernize(&mut self) -> Result<Vec<Difference>, Failure> {
+        let Some(before) = self.device_config.as_ref().map(DeviceConfig::decode).transpose()? else {
+            return Ok(Vec::new());
         };
-        self.device_config = Some(device_config.with_third_revision().encode());
-        self.notes += WITH_THIRD_REVISION;
-        Ok(Some(Difference {
-            key: "the revision of the processor".to_owned(),
+        let after = before.clone().modernized(self.cluster.guest.is_pc());
+        if after != before {
+            self.device_config = Some(after.encode());
+            self.notes += MODERNIZED;
+        }
+        let all = [
+            (
+                "the revision of the processor",
+                "3",
+                after.revision() != before.revision(),
+            ),
+            ("open grants", "true", !before.has_open_grants()),
+        ];
+        let changed = all.into_iter().filter(|(.., is_changed)| *is_changed);
+        Ok(Vec::from_iter(changed.map(|(key, value, _)| Difference {
+            key: key.to_owned(),
             before: None,
-            after: Some("3".to_owned()),
-        }))
+            after: Some(value.to_owned()),
+        })))
     }
 
     /// From the entry of these settings on, nothing needs the present CD.

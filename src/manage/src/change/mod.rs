@@ -205,7 +205,7 @@ impl<'a> Change<'a> {
         if self.scope == Scope::Everything && Client::connect(&self.socket)?.knows_ports()? {
             changed.changes.extend(planned.open_ports()?);
             if !quorate_host::build::is_before_0_5(&status.version) {
-                changed.changes.extend(planned.take_third_revision()?);
+                changed.changes.extend(planned.modernize()?);
             }
         }
         planned.settings = self.approved(planned.settings, &status.version)?;

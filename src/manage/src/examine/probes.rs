@@ -31,7 +31,7 @@ impl Processor {
     pub(super) fn of_this_host() -> Processor {
         Processor {
             architecture: std::env::consts::ARCH,
-            has_v2: machine::host_has_v2(),
+            has_v2: machine::host_direct_level() >= 2,
             lacks: machine::host_lacks_for_v3(),
             has_portable_tls: quorate_host::tls::is_portable(),
         }

@@ -261,7 +261,7 @@ impl<W: Outlet> Egress<W> {
         speaker(&self.ready, self.leader)
     }
 
-    fn announce(&mut self, now: u64) {
+    pub(super) fn announce(&mut self, now: u64) {
         if self.speaker() == Some(self.me.0) && self.may_emit(now) && self.announcements.take(now) {
             self.ways.iter().for_each(|way| way.wire.announce_mac(&way.vlans));
             self.announced = (

@@ -4,7 +4,7 @@ use quorate_history::{Cause, Event, Record};
 use quorate_host::clock::{mono_ns, wall_ns};
 use quorate_host::recorder::{note, note_record, record};
 use quorate_membership::health::Fitness;
-use quorate_protocol::log::{APPENDS_MAX, Entry, Index, Log, NodeId, Term};
+use quorate_protocol::log::{APPENDS_MAX, AgreedTime, Entry, Index, Log, NodeId, Term};
 use quorate_protocol::replica::cluster_state::AuditAction;
 use quorate_protocol::replica::{self, Activity, Mono, Readiness, Role};
 
@@ -40,6 +40,15 @@ pub(super) struct Events {
     pub is_successor: bool,
     quota_at: i64,
     has_noted_panic: bool,
+}
+
+impl Events {
+    /// The last entry's grant has repeated `until` then.
+    pub(super) fn repeated(&mut self, until: AgreedTime) {
+        if let Some((.., agreed, came_at)) = &mut self.last {
+            (*agreed, *came_at) = (until.0.cast_signed() / MS, mono_ms());
+        }
+    }
 }
 
 /// The least that monotonic time has been ahead of agreed time, in the last two seconds of the latter. Agreed time stands still with the

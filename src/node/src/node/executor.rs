@@ -22,7 +22,7 @@ use quorate_guest::settings::Release;
 use quorate_guest::state::Stopped;
 use quorate_host::clock::mono_ns;
 use quorate_protocol::log::{AgreedTime, Entry, Index, NodeId, StateDigest};
-use quorate_protocol::replica::{Applied, Written};
+use quorate_protocol::replica::{Applied, Horizon, Written};
 use tokio::sync::oneshot;
 
 use crate::admin::{DiskStatus, MemoryStatus};
@@ -31,7 +31,7 @@ use crate::node::flows::Listed;
 use crate::node::scheduling::{Duty, ExecutorPriority};
 use crate::screen::{FrameCapture, Seats};
 use messages::Order;
-use outer::{Handed, Meter, Orders, Relay, Standstill};
+use outer::{Handed, Job, Meter, Orders, Relay, Standstill};
 
 pub use inner::RunningGuest;
 pub(super) use messages::Compared;
@@ -96,7 +96,7 @@ pub enum DigestError {
     Busy,
 }
 
-/// The results of one applied entry, for the node.
+/// The results of one applied entry, or of repeats of its grant, for the node.
 #[derive(Debug)]
 pub struct Report {
     /// For the replica.
@@ -152,7 +152,7 @@ pub struct Executor {
     seats: Seats,
     /// Those of which the executor knows that they have a viewer.
     watched: AtomicU32,
-    /// Entries that were handed over and not reported, and when the node learned of them.
+    /// Entries and repeats that were handed over and not reported, and when the node learned of them.
     under_way: VecDeque<(Index, u64)>,
     pub(super) drafts: Arc<Progress>,
     pub(super) meter: Meter,
@@ -219,10 +219,7 @@ impl Executor {
         let order = match &command {
             _ if self.relay.as_ref().is_none_or(JoinHandle::is_finished) => return Err(ExecutorGone),
             Command::Apply { entry, received } => {
-                self.under_way.push_back((entry.index, *received));
-                if self.seats.watched() != self.watched.load(Ordering::Relaxed) {
-                    self.wake();
-                }
+                self.hand_over(entry.index, *received);
                 Order::Apply {
                     entry: Arc::clone(entry),
                     received: *received,
@@ -239,10 +236,29 @@ impl Executor {
             self.hurry();
         }
         if !matches!(command, Command::SnapshotAll | Command::Pictures) {
-            self.handed.send(command).map_err(|_| ExecutorGone)?;
+            self.handed.send(Job::Command(command)).map_err(|_| ExecutorGone)?;
         }
         self.orders.order(order);
         Ok(())
+    }
+
+    /// Lets the last entry's grant repeat up to `horizon`, of which the node has learned at `received`.
+    pub(super) fn repeat(&mut self, horizon: Horizon, received: u64) -> Result<(), ExecutorGone> {
+        self.hand_over(horizon.index, received);
+        self.handed.send(Job::Repeats { received }).map_err(|_| ExecutorGone)?;
+        self.orders.order(Order::Repeat {
+            horizon: horizon.repeats,
+            received,
+            is_silent: self.priority.is_silent(),
+        });
+        Ok(())
+    }
+
+    fn hand_over(&mut self, index: Index, received: u64) {
+        self.under_way.push_back((index, received));
+        if self.seats.watched() != self.watched.load(Ordering::Relaxed) {
+            self.wake();
+        }
     }
 
     /// Ends the thread, and returns its guest; `None`: it panicked.
@@ -272,10 +288,11 @@ impl Executor {
         Order::Watched(watched)
     }
 
-    /// The entry at `index` was reported.
+    /// The entry at `index` was reported, or repeats of its grant.
     pub fn reported(&mut self, index: Index) {
-        let reported = self.under_way.partition_point(|(under_way, _)| *under_way <= index);
-        self.under_way.drain(..reported);
+        let earlier = self.under_way.partition_point(|(under_way, _)| *under_way < index);
+        self.under_way.drain(..earlier);
+        self.under_way.pop_front_if(|(under_way, _)| *under_way == index);
     }
 
     /// Decides whether other threads run before the executor's. This depends on the number of outputs that this node has

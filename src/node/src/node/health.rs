@@ -155,7 +155,12 @@ impl Health {
         Some(better.next()?.name.clone())
     }
 
-    /// Agreed time at the end of an entry, if it is remembered.
+    /// The newest entry's grant has repeated `until` then.
+    pub(super) fn repeated(&mut self, until: AgreedTime) {
+        self.times.back_mut().into_iter().for_each(|(_, time)| *time = until);
+    }
+
+    /// Agreed time at the end of an entry and its repeats, if it is remembered.
     pub(super) fn time_of(&self, index: Index) -> Option<AgreedTime> {
         let at = self.times.binary_search_by_key(&index, |(index, _)| *index).ok()?;
         Some(self.times[at].1)

@@ -33,6 +33,7 @@ mod gauges;
 mod health;
 mod history;
 mod hook;
+mod horizons;
 mod hosts;
 pub mod log_id;
 mod members;
@@ -224,7 +225,7 @@ enum Stop {
 impl<L: Log + Store + Heartbeats> Node<L> {
     /// Run until `shutdown`, or until an invariant breaks.
     async fn run(&mut self, shutdown: &mut mpsc::Receiver<Shutdown>) -> Result<(), Stop> {
-        let mut looks = interval(LOOK_EVERY);
+        let (mut looks, mut horizons) = (interval(LOOK_EVERY), self.peers.horizons());
         self.handle(Event::Drain(!self.drain.announces()))?;
         loop {
             if !self.commit_notices.unsent.is_empty() {
@@ -246,6 +247,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
                 Some((tag, started, answer)) = self.answers.next() => self.answered(tag, started, answer)?,
                 Some(event) = self.commit_notices.received.next() => self.handle(event)?,
                 Some(event) = self.peer_events.recv() => self.peer(event)?,
+                Ok(()) = horizons.changed() => self.hear_horizon(&mut horizons)?,
                 Some(call) = self.admin.next() => self.call(call)?,
                 Some(uploaded) = self.uploads.recv() => self.uploaded(uploaded)?,
                 happened = self.health.next() => self.health(happened)?,
@@ -296,6 +298,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
             self.act(action)?;
         }
         self.actions = actions;
+        self.follow_horizons()?;
         self.look_at_speaker();
         Ok(())
     }

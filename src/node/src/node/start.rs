@@ -524,7 +524,8 @@ fn replica(
     reached: Option<Reached>,
 ) -> Result<Replica, NodeError> {
     let mut replica = Replica::new(config.replica(incarnation, random_seed()?, keys), start)
-        .with_budget(config.cluster.checkpoint.budget());
+        .with_budget(config.cluster.checkpoint.budget())
+        .with_horizons();
     replica.note_clocks(&[], Default::default());
     if config.cluster.guest.supervision.catch_up == quorate_guest::settings::CatchUp::Fast {
         replica.catch_up_fast();

@@ -55,6 +55,7 @@ pub(super) struct Shared {
     /// It closes with the tasks, so that the port is free again.
     pub(super) udp: Weak<UdpSocket>,
     pub(super) watch: std::sync::OnceLock<quorate_store::watch::Watch>,
+    pub(super) horizons: tokio::sync::watch::Sender<super::Announced>,
     peers: BTreeMap<NodeId, Peer>,
 }
 
@@ -98,6 +99,7 @@ impl Shared {
         Shared {
             udp: udp.map(Arc::downgrade).unwrap_or_default(),
             watch: std::sync::OnceLock::new(),
+            horizons: Default::default(),
             config,
             ring,
             names,
@@ -438,6 +440,7 @@ async fn serve(shared: &Shared, channel: Channel, hello: &Hello, events: &mpsc::
         address: peer.address,
         udp: shared.udp.upgrade(),
         meter: peer.meter.clone(),
+        horizons: shared.horizons.clone(),
     };
     let (link, inbox) = Link::new(channel, hello.incarnation, ends);
     link.newest().reads_node_reports = hello.version == env!("CARGO_PKG_VERSION");

@@ -90,6 +90,7 @@ pub(super) struct Ends {
     /// Does not block. `None`: the port could not be had.
     pub(super) udp: Option<Arc<UdpSocket>>,
     pub(super) meter: Meter,
+    pub(super) horizons: tokio::sync::watch::Sender<super::Announced>,
 }
 
 /// The receiving half.
@@ -322,6 +323,10 @@ impl Link {
                     Ok(Some(Received::Stance(stance))) => {
                         count();
                         self.newest().stance = stance;
+                    }
+                    Ok(Some(Received::Horizon(horizon))) => {
+                        count();
+                        self.ends.horizons.send_replace(Some((peer, horizon)));
                     }
                     Ok(Some(Received::NodeReport(report))) => {
                         count();

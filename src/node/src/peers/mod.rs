@@ -36,7 +36,7 @@ use quorate_membership::report::NodeReport;
 use quorate_protocol::drill::Stance;
 use quorate_protocol::log::NodeId;
 use quorate_protocol::reach::Report;
-use quorate_protocol::replica::PeerMessage;
+use quorate_protocol::replica::{Horizon, PeerMessage};
 use quorate_store::copies::Service;
 use quorate_store::watch::{LARGE_BYTES_MAX, Port, Watch, now};
 use tokio::net::TcpListener;
@@ -52,6 +52,9 @@ pub use wire::WireError;
 /// Events that may wait for the node's loop; the links stop reading while it is full, so a slow node slows its peers'
 /// queues and not its own memory.
 const EVENTS_MAX: usize = 1024;
+
+/// The newest horizon that any peer has announced.
+pub(crate) type Announced = Option<(NodeId, Horizon)>;
 
 /// What happens on the links.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -142,6 +145,16 @@ impl PeersHandle {
     /// Like [`PeersHandle::report`].
     pub(crate) fn stance(&self, node: NodeId) -> Stance {
         self.shared.newest(node).unwrap_or_default().stance
+    }
+
+    /// Like [`PeersHandle::broadcast_report`].
+    pub(crate) fn broadcast_horizon(&self, horizon: Horizon) {
+        self.send_to_all(&Frame::of_horizon(horizon).expect("a horizon is short, plain data"));
+    }
+
+    /// Shows each horizon that comes in.
+    pub(crate) fn horizons(&self) -> tokio::sync::watch::Receiver<Announced> {
+        self.shared.horizons.subscribe()
     }
 
     /// Like [`PeersHandle::broadcast_report`]. For a node that it `is_padded` for, the report fills a packet of full size.

@@ -1,8 +1,8 @@
 //! Bytes on an established link: messages <-> frames <-> Noise records. No sockets here.
 //!
 //! ```text
-//! message   postcard of replica::PeerMessage, or a byte and postcard: 0x7f of reach::Report, 0x7e of drill::Stance;
-//!           or 0x7c and the JSON of a NodeReport, which may end with spaces
+//! message   postcard of replica::PeerMessage, or a byte and postcard: 0x7f of reach::Report, 0x7e of drill::Stance,
+//!           0x7b of replica::Horizon; or 0x7c and the JSON of a NodeReport, which may end with spaces
 //! frame     | u32 BE length | message |                          at most FRAME_BYTES_MAX
 //! record    | u16 BE length | ciphertext of a piece of the frame stream, 16-byte tag included |
 //! ```
@@ -15,7 +15,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use quorate_membership::report::NodeReport;
 use quorate_protocol::drill::Stance;
 use quorate_protocol::reach::Report;
-use quorate_protocol::replica::PeerMessage;
+use quorate_protocol::replica::{Horizon, PeerMessage};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -33,6 +33,7 @@ const PREFIX_BYTES: usize = 4;
 const REPORT: u8 = 0x7f;
 const STANCE: u8 = 0x7e;
 const NODE_REPORT: u8 = 0x7c;
+const HORIZON: u8 = 0x7b;
 /// Only release 0.4.0 sends this, in the place of a node's report.
 const RETIRED: u8 = 0x7d;
 /// A report of eight NICs and 64 nodes has a quarter of this.
@@ -45,6 +46,7 @@ pub(super) enum Received {
     Message(PeerMessage),
     Report(Report),
     Stance(Stance),
+    Horizon(Horizon),
     /// `None`: it is of another version.
     NodeReport(Option<Box<NodeReport>>),
 }
@@ -103,6 +105,11 @@ impl Frame {
     /// Encodes `stance`.
     pub(super) fn of_stance(stance: Stance) -> Result<Frame, WireError> {
         Frame::new(&(STANCE, stance))
+    }
+
+    /// Encodes `horizon`.
+    pub(super) fn of_horizon(horizon: Horizon) -> Result<Frame, WireError> {
+        Frame::new(&(HORIZON, horizon))
     }
 
     /// Encodes `report` in at least so many `bytes`.
@@ -196,6 +203,7 @@ impl Opener {
             }
             [RETIRED, ..] => Ok(Received::NodeReport(None)),
             [STANCE, stance @ ..] => decode(stance).map(Received::Stance),
+            [HORIZON, horizon @ ..] => decode(horizon).map(Received::Horizon),
             _ => decode(body).map(Received::Message),
         })
     }

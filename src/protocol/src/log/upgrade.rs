@@ -99,6 +99,13 @@ impl EncodedDeviceConfig {
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
     }
+
+    /// Whether the log has open grants from now on: the only part that concerns the agreement. Format 4 begins with it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_open_grants(&self) -> bool {
+        self.0.starts_with(&[4, u8::from(true)])
+    }
 }
 
 /// A step of an upgrade.

@@ -1,5 +1,6 @@
 //! Asks the store for the barrier and for the entries under way, and commits them in order when it has answered.
 
+use super::clock::AgreedClock;
 use super::commit_notice::commit_notice_for;
 use super::pace::{Backlog, Share};
 use super::pipeline::{self, Pending, State};
@@ -129,8 +130,12 @@ impl Replica {
             && let RoleState::Sequencer(own) = &mut self.role_state
             && let Some((pending, asked_at)) = own.sequencer.pipeline.pop_committed()
         {
-            own.backlog.note(pending.entry.index, pending.entry.grant.ticks);
+            own.backlog
+                .note(pending.entry.index, self.follower.ticks_of(&pending.entry));
             self.commit(&pending, asked_at, actions);
+            if pending.horizon > 0 && self.follower.end().index == pending.entry.index {
+                self.announce_horizon(pending.horizon);
+            }
         }
     }
 
@@ -142,17 +147,18 @@ impl Replica {
         if !self.real_time.is_known() {
             self.note_clocks(&[], self.now);
         }
-        let (me, cluster_state, until) = (
-            self.settings.me,
-            self.follower.cluster_state(),
-            pending.entry.grant.until,
+        let (me, cluster_state) = (self.settings.me, self.follower.cluster_state());
+        let until = pending.entry.grant.until;
+        let clock = AgreedClock::new(self.catch_up, until, cluster_state.ahead_ns(), self.now).after_repeats(
+            until.0.saturating_sub(self.follower.end().grant.until.0),
+            cluster_state.ahead_ns(),
         );
         self.role_state = RoleState::Sequencer(Box::new(SequencerState {
             reign,
             sequencer: Sequencer::new(
                 me,
-                cluster_state,
-                (until, self.catch_up),
+                (cluster_state, &pending.entry),
+                clock,
                 self.now,
                 self.settings.votes_urgent,
             ),

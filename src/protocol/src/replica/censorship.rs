@@ -14,12 +14,13 @@ use std::collections::BTreeMap;
 
 use super::Mono;
 use super::context::Context;
+use super::follower::Follower;
 use super::schedule::Schedule;
-use crate::log::{APPENDS_MAX, Entry, Index, InputId, NodeId, Offer, Term};
+use crate::log::{APPENDS_MAX, InputId, NodeId, Offer, Term};
 use crate::replica::cluster_state::Place;
 
 /// An input waits for so long at most, in nanoseconds, while the log gets so many entries. Both: the database may be slow.
-/// Entries that were under way before it came do not count.
+/// Entries that were under way before it came do not count. A repeat of an open grant counts like an entry.
 const OVERDUE_NS: u64 = 1_500_000_000;
 const OVERDUE_ENTRIES: u64 = 16 + APPENDS_MAX as u64;
 /// Fewer are enough while entries have no frames, behind which it could have to wait. An idle guest gets few entries.
@@ -34,15 +35,15 @@ const DISTRUSTED_NS: u64 = 600_000_000_000;
 struct Wait {
     id: InputId,
     since: Mono,
-    /// The log's end then.
-    end: Index,
+    /// [`Follower::grants`] then.
+    grants: u64,
     told_at: Mono,
 }
 
 impl Wait {
-    fn is_overdue(&self, end: &Entry, now_mono: Mono) -> bool {
-        let is_quiet = || !end.inputs.iter().any(|input| input.payload.is_for_guest());
-        let entries = end.index.0.saturating_sub(self.end.0);
+    fn is_overdue(&self, log: &Follower, now_mono: Mono) -> bool {
+        let is_quiet = || !log.end().inputs.iter().any(|input| input.payload.is_for_guest());
+        let entries = log.grants() - self.grants;
         now_mono.since(self.since) >= OVERDUE_NS
             && entries
                 >= if is_quiet() {
@@ -90,11 +91,11 @@ impl Censorship {
         self.distrusted.get(&node).is_some_and(is_recent)
     }
 
-    fn note(&mut self, node: NodeId, id: InputId, end: Index, now_mono: Mono) -> &mut Wait {
+    fn note(&mut self, node: NodeId, id: InputId, log: &Follower, now_mono: Mono) -> &mut Wait {
         let fresh = Wait {
             id,
             since: now_mono,
-            end,
+            grants: log.grants(),
             told_at: Mono::default(),
         };
         let wait = self.waits.entry(node).or_insert(fresh);
@@ -107,7 +108,7 @@ impl Censorship {
     /// Sees whether the sequencer appends what is offered to it. `oldest`: the oldest input that this node has on offer.
     pub fn watch(&mut self, context: Context<'_>, oldest: Option<InputId>, schedule: &mut Schedule) -> Alarms {
         let mut alarms = Alarms::default();
-        let (now, me, end) = (context.now, context.settings.me, context.follower.end());
+        let (now, me, log) = (context.now, context.settings.me, context.follower);
         let (term, holder) = match context.holder.sequencer() {
             Some(known) if context.readiness.votes() && known.1 != me => known,
             _ => {
@@ -125,8 +126,8 @@ impl Censorship {
         match oldest {
             None => drop(self.waits.remove(&me)),
             Some(oldest) => {
-                let wait = self.note(me, oldest, end.index, now);
-                if !wait.is_overdue(end, now) {
+                let wait = self.note(me, oldest, log, now);
+                if !wait.is_overdue(log, now) {
                     let at = wait.since + OVERDUE_NS;
                     if now < at {
                         schedule.wake(at);
@@ -149,9 +150,9 @@ impl Censorship {
     /// The term whose sequencer leaves something out, as far as this node can tell.
     pub fn suspects(&self, context: Context<'_>) -> Option<Term> {
         let (term, holder) = context.holder.sequencer()?;
-        let (now, end) = (context.now, context.follower.end());
+        let now = context.now;
         let was_voted_out = self.distrusts(holder, now);
-        let is_overdue = self.waits.values().any(|wait| wait.is_overdue(end, now));
+        let is_overdue = self.waits.values().any(|wait| wait.is_overdue(context.follower, now));
         let is_out = context.cluster_state().is_evicted(holder);
         (self.term == term && (was_voted_out || is_overdue || is_out)).then_some(term)
     }
@@ -169,7 +170,7 @@ impl Censorship {
         if keys.is_some_and(|keys| keys.check_offer(node, offer).is_err()) {
             return None;
         }
-        self.note(node, first, context.follower.end().index, context.now);
+        self.note(node, first, context.follower, context.now);
         Some(sequencer)
     }
 }

@@ -9,6 +9,9 @@
 //! clock runs faster until it is made up. A longer pause is **given up**: the guest's timers do not see it, and its wall clock
 //! is put right by [`AgreedClock::ahead_ns`].
 //!
+//! A takeover can also leave the log's end ahead of real time, because it cuts no repeat of an open grant. That time is **borrowed**, and
+//! the clock runs slower until it is given back.
+//!
 //! Invariants: the clock never goes backwards; it is never further ahead of the log's end than allowed; it runs at most 1.1
 //! times as fast as real time, or with [`Pace::Fast`] twice as fast, apart from [`LEAN_DIVISOR`].
 
@@ -51,6 +54,8 @@ pub struct AgreedClock {
     reads: AgreedTime,
     /// So much more it would read, had the log not stood still.
     owed_ns: u64,
+    /// So much less it would read, had a takeover not run all repeats. 0 while anything is owed.
+    borrowed_ns: u64,
     /// The last pause was longer than [`OWED_NS_MAX`], so only [`SHORT_PAUSE_NS`] of it are owed.
     is_given_up: bool,
     at: Now,
@@ -68,11 +73,20 @@ impl AgreedClock {
             pace,
             reads: AgreedTime(agreed.min(end.0)),
             owed_ns: 0,
+            borrowed_ns: 0,
             is_given_up: false,
             at: now,
         };
         clock.owe(agreed.saturating_sub(end.0));
         clock
+    }
+
+    /// The same new clock, if the term's barrier has let `repeats_ns` pass. `ahead_ns` is that of the log.
+    #[must_use]
+    pub fn after_repeats(mut self, repeats_ns: u64, ahead_ns: i64) -> AgreedClock {
+        let lead_ns = u64::try_from(ahead_ns.saturating_sub(self.ahead_ns())).unwrap_or(0);
+        self.borrowed_ns = lead_ns.min(repeats_ns);
+        self
     }
 
     /// The term has begun before real time was known. The pause before it is owed now.
@@ -82,7 +96,9 @@ impl AgreedClock {
     }
 
     fn owe(&mut self, more_ns: u64) {
-        let owed_ns = self.owed_ns.saturating_add(more_ns);
+        let returned_ns = self.borrowed_ns.min(more_ns);
+        self.borrowed_ns -= returned_ns;
+        let owed_ns = self.owed_ns.saturating_add(more_ns - returned_ns);
         if self.pace == Pace::Gentle {
             self.owed_ns = if owed_ns > SHORT_PAUSE_NS { 0 } else { owed_ns };
             return;
@@ -103,8 +119,10 @@ impl AgreedClock {
         let beyond = self.owed_ns.saturating_sub(SHORT_PAUSE_NS).min(passed);
         let paid = self.owed_ns.min(passed / PAY_DIVISOR).max(beyond);
         self.owed_ns -= paid;
-        let run = self.reads.0.saturating_add(passed).saturating_add(paid);
-        let right = now.wall.saturating_sub(self.owed_ns);
+        let returned = self.borrowed_ns.min(passed / PAY_DIVISOR);
+        self.borrowed_ns -= returned;
+        let run = self.reads.0.saturating_add(passed - returned).saturating_add(paid);
+        let right = now.wall.saturating_sub(self.owed_ns).saturating_add(self.borrowed_ns);
         let lean = match self.pace {
             Pace::Gentle if run.abs_diff(right) > LEANS_WITHIN_NS => 0,
             Pace::Gentle => (passed / LEAN_DIVISOR).min(passed / PAY_DIVISOR - paid),
@@ -122,11 +140,11 @@ impl AgreedClock {
         self.reads
     }
 
-    /// How far real time was ahead of this clock at the last reading, in nanoseconds. Owed time does not count: the clock
-    /// soon makes up for it, and a client that had corrected for it would then be wrong.
+    /// How far real time was ahead of this clock at the last reading, in nanoseconds. Owed and borrowed time do not count:
+    /// the clock soon makes up for them, and a client that had corrected for them would then be wrong.
     #[must_use]
     pub fn ahead_ns(&self) -> i64 {
-        let agreed = i128::from(self.reads.0) + i128::from(self.owed_ns);
+        let agreed = i128::from(self.reads.0) + i128::from(self.owed_ns) - i128::from(self.borrowed_ns);
         let ahead = i128::from(self.at.wall) - agreed;
         i64::try_from(ahead).unwrap_or(if ahead < 0 { i64::MIN } else { i64::MAX })
     }

@@ -209,7 +209,7 @@ pub struct Applied {
     pub index: Index,
     /// What the guest does now.
     pub activity: Activity,
-    /// The gateway holds answers for the guest that enter with the next entry: append one soon.
+    /// Something waits for the next entry, such as the gateway's answers for the guest: append one soon.
     pub gateway_pending: bool,
     /// Instructions executed.
     pub executed: u64,

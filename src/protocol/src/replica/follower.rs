@@ -6,27 +6,25 @@
 //! read.
 //!
 //! ```text
-//!            applied        running         waiting         end      stash: beyond a hole    head: known to exist
-//!  ... -------|--- <= RUN_AHEAD ---|--- bounded ---|   . .  x  x  x               |
+//!            applied                        end      stash: beyond a hole    head: known to exist
+//!  ... -------|--- `execution`, bounded ---|   . .  x  x  x               |
 //! ```
 //!
-//! Invariants: `running` and `waiting` together are exactly the entries in (applied, end]; the roll
-//! is that of `end`.
+//! Invariants: `execution` has exactly the entries in (applied, end]; the roll is that of `end`.
 
-use super::Mono;
+use super::execution::{Execution, Position};
 use super::offers::Offers;
+use super::{Horizon, Mono};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use crate::log::{AgreedTime, Chain, CodecError, Entry, Head, Index, InputId, Keys, NodeId, Row, SignatureError};
 
-use crate::replica::cluster_state::{ClusterEvent, ClusterState};
+use crate::replica::cluster_state::{ClusterEvent, ClusterState, OpenGrant};
 
 #[cfg(test)]
 mod test;
 
-/// Entries handed to the executor and not finished: enough to hide the way there and back.
-const RUN_AHEAD: usize = 64;
 /// Committed entries that wait for the executor; further ones stay in the store. 16 pages of the store.
 const WAITING_MAX: usize = 2048;
 /// Bytes of the entries that wait for the executor. One page more may come on top.
@@ -119,23 +117,15 @@ impl Start {
     }
 }
 
-#[derive(Debug)]
-struct Waiting {
-    entry: Arc<Entry>,
-    bytes: usize,
-}
-
 /// The committed log.
 #[derive(Debug)]
 pub struct Follower {
     keys: Option<Keys>,
     end: Arc<Entry>,
-    waiting: VecDeque<Waiting>,
-    waiting_bytes: usize,
-    running: VecDeque<Arc<Entry>>,
-    applied: (Index, AgreedTime),
-    /// Instructions granted by entries that are committed but not applied.
-    ahead_ticks: u64,
+    execution: Execution,
+    grants: u64,
+    /// The newest one of the sequencer. Its entry may be yet to come.
+    horizon: Option<Horizon>,
     stash: BTreeMap<Index, Row>,
     stash_bytes: usize,
     /// The newest entry that is known to exist.
@@ -152,8 +142,8 @@ pub struct Follower {
     is_doubted: bool,
     /// What entries changed in the roll and nobody has seen yet.
     turns: Vec<ClusterEvent>,
-    /// An index that was known to exist before it was applied, and since when.
-    goal: Option<(Index, Mono)>,
+    /// Work that was known to exist before it was applied, and since when.
+    goal: Option<(Position, Mono)>,
     /// See [`Follower::caught_up`].
     keeps_up: bool,
     /// While it does not: the entry that has to be applied first.
@@ -172,11 +162,9 @@ impl Follower {
         Follower {
             keys,
             end: Arc::new(genesis.clone()),
-            waiting: VecDeque::new(),
-            waiting_bytes: 0,
-            running: VecDeque::new(),
-            applied: (genesis.index, genesis.grant.until),
-            ahead_ticks: 0,
+            execution: Execution::after(genesis.index),
+            grants: 0,
+            horizon: None,
             stash: BTreeMap::new(),
             stash_bytes: 0,
             head: genesis.index,
@@ -210,7 +198,7 @@ impl Follower {
     /// The newest entry applied.
     #[must_use]
     pub fn applied(&self) -> Index {
-        self.applied.0
+        self.execution.applied().0
     }
 
     /// What the log says of the cluster at its end.
@@ -230,10 +218,44 @@ impl Follower {
         self.cluster_state.ready()
     }
 
-    /// Entries committed and not applied, and the instructions they grant.
+    /// [`Execution::ahead`].
     #[must_use]
     pub fn ahead(&self) -> (u64, u64) {
-        (self.end.index.0 - self.applied.0.0, self.ahead_ticks)
+        self.execution.ahead()
+    }
+
+    /// The entries that this process has taken in, and the repeats before them.
+    #[must_use]
+    pub fn grants(&self) -> u64 {
+        self.grants
+    }
+
+    /// The instructions that the `next` entry grants, with those of the repeats before it.
+    #[must_use]
+    pub fn ticks_of(&self, next: &Entry) -> u64 {
+        next.grant.ticks + self.end.grant.ticks * u64::from(self.cluster_state.repeats_before(next))
+    }
+
+    /// `node` has announced `horizon`. Only the sequencer of the newest term can promise that.
+    pub fn note_horizon(&mut self, node: NodeId, horizon: Horizon) {
+        if (node, horizon.term) == (self.end.author, self.end.term) && horizon.index >= self.end.index {
+            self.horizon = Some(horizon);
+        }
+    }
+
+    /// The horizon of the newest entry.
+    fn horizon(&self) -> Option<(OpenGrant, Horizon)> {
+        let open = self.cluster_state.open_grant()?;
+        let is_valid =
+            |it: &Horizon| (it.term, it.index) == (self.end.term, self.end.index) && it.repeats <= open.repeats();
+        Some((open, self.horizon.filter(is_valid)?))
+    }
+
+    /// Agreed time at the horizon, or else at the end of the newest entry.
+    #[must_use]
+    pub fn certain_until(&self) -> AgreedTime {
+        self.horizon()
+            .map_or(self.end.grant.until, |(open, horizon)| open.after(horizon.repeats))
     }
 
     /// A peer says that the entry at `index` exists.
@@ -250,7 +272,8 @@ impl Follower {
     /// The store says that its last entry is at `index`.
     pub fn set_head(&mut self, index: Index) {
         self.head = index.max(self.end.index);
-        self.goal = self.goal.map(|(goal, since)| (goal.min(self.head), since));
+        let last = Position(self.head, 0).max(self.execution.end());
+        self.goal = self.goal.map(|(goal, since)| (goal.min(last), since));
     }
 
     /// Whether this node lacks entries that are known to exist, and has room for them.
@@ -263,10 +286,11 @@ impl Follower {
     /// How many rows to ask the store for.
     #[must_use]
     pub fn room(&self) -> u32 {
-        if self.waiting_bytes > WAITING_BYTES_MAX || self.has_cut_over {
+        let (waiting, waiting_bytes) = self.execution.waiting();
+        if waiting_bytes > WAITING_BYTES_MAX || self.has_cut_over {
             return 0;
         }
-        let room = WAITING_MAX.saturating_sub(self.waiting.len());
+        let room = WAITING_MAX.saturating_sub(waiting);
         u32::try_from(room).unwrap_or(u32::MAX).min(PAGE)
     }
 
@@ -373,29 +397,24 @@ impl Follower {
 
     /// The next entry for the executor, if it may have one.
     pub fn next_to_run(&mut self) -> Option<Arc<Entry>> {
-        if self.running.len() >= RUN_AHEAD || self.is_doubted {
-            return None;
+        if self.is_doubted {
+            None
+        } else {
+            self.execution.next_entry()
         }
-        let next = self.waiting.pop_front()?;
-        self.waiting_bytes -= next.bytes;
-        self.running.push_back(Arc::clone(&next.entry));
-        Some(next.entry)
     }
 
-    /// The executor finished the entry at `index`; `Err` if that is not the one it has to finish next.
+    /// The same for the repeats up to a horizon.
+    pub fn next_repeats(&mut self) -> Option<Horizon> {
+        let (open, horizon) = self.horizon().filter(|_| !self.is_doubted)?;
+        self.execution
+            .hand_out_repeats(open, horizon.repeats)
+            .then_some(horizon)
+    }
+
+    /// [`Execution::finish`].
     pub fn applied_one(&mut self, index: Index) -> Result<(), String> {
-        match self.running.pop_front() {
-            Some(entry) if entry.index == index => {
-                self.applied = (index, entry.grant.until);
-                self.ahead_ticks -= entry.grant.ticks;
-                Ok(())
-            }
-            other => Err(format!(
-                "the executor finished entry {}, but the next entry to execute is {}",
-                index.0,
-                other.map_or_else(|| "none".to_owned(), |entry| entry.index.0.to_string())
-            )),
-        }
+        self.execution.finish(index)
     }
 
     /// Whether the executor keeps up: neither the agreed time that it is behind, nor the time for which it has been late,
@@ -403,14 +422,18 @@ impl Follower {
     /// contained when it was confirmed again count as the past, however few they are. They must be executed first, and
     /// their outputs are of no use to anybody.
     pub fn caught_up(&mut self, now_mono: Mono, lag_ns_max: u64, confirmed: bool) -> bool {
-        let (applied, head) = (self.applied.0, self.head.max(self.end.index));
+        let (applied, head) = (
+            self.execution.applied(),
+            Position(self.head, 0).max(self.execution.end()),
+        );
         self.goal = match self.goal {
-            Some((index, since)) if index > applied => Some((index, since)),
+            Some((goal, since)) if goal > applied => Some((goal, since)),
             _ if head > applied => Some((head, now_mono)),
             _ => None,
         };
         let late_ns = self.goal.map_or(0, |(_, since)| now_mono.since(since));
-        let behind_ns = self.end.grant.until.0 - self.applied.1.0;
+        let behind = |begin: AgreedTime| self.end.grant.until.0.saturating_sub(begin.0);
+        let behind_ns = self.execution.begin().map_or(0, behind);
         let close = late_ns <= lag_ns_max && behind_ns <= lag_ns_max;
         if !confirmed || !close {
             self.keeps_up = false;
@@ -419,7 +442,7 @@ impl Follower {
             self.past = None;
         } else if !self.keeps_up && self.head <= self.end.index {
             let past = *self.past.get_or_insert(self.end.index);
-            self.keeps_up = close && applied >= past;
+            self.keeps_up = close && applied.0 >= past;
         }
         if self.keeps_up {
             self.past = None;
@@ -492,21 +515,34 @@ impl Follower {
 
     fn push(&mut self, entry: Arc<Entry>, bytes: usize) -> Result<(), FollowError> {
         let index = entry.index;
-        entry
-            .follows(&self.end)
-            .map_err(|error| FollowError::Entry { index, error })?;
+        let fits = entry.follows(&self.end).and_then(|()| self.check_cut(&entry));
+        fits.map_err(|error| FollowError::Entry { index, error })?;
+        let before = (self.end.grant.until, self.cluster_state.open_grant());
+        self.grants += 1 + u64::from(self.cluster_state.repeats_before(&entry));
         let turns = self.cluster_state.take_in(&entry);
         let turns = turns.map_err(|input| FollowError::Input { index, input })?;
         self.has_cut_over = turns.contains(&ClusterEvent::Switched);
         self.turns.extend(turns);
-        self.ahead_ticks += entry.grant.ticks;
-        self.waiting_bytes += bytes;
         if self.names.len() == NAMES_MAX {
             self.names.pop_front();
         }
         self.names.push_back(Name::of(&entry));
         self.end = Arc::clone(&entry);
-        self.waiting.push_back(Waiting { entry, bytes });
+        self.execution.push(entry, bytes, before);
         Ok(())
+    }
+
+    /// The `next` entry must cut no repeat that this node has begun, and in a new term none that any node may have.
+    fn check_cut(&self, next: &Entry) -> Result<(), CodecError> {
+        let certain = match self.cluster_state.open_grant() {
+            Some(open) if next.term > self.end.term => open.repeats(),
+            _ => self.execution.end().1,
+        };
+        match self.cluster_state.repeats_before(next) {
+            repeats if repeats >= certain => Ok(()),
+            repeats => Err(CodecError::Misfit(format!(
+                "it cuts the open grant after {repeats} repeats, but {certain} were certain"
+            ))),
+        }
     }
 }

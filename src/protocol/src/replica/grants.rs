@@ -34,10 +34,10 @@ pub const QUIET_BUSY_NS_MIN: u64 = 5_000_000;
 /// Where an append takes long, it also costs the hosts much. Such grants then last for so many appends, up to so many nanoseconds.
 const QUIET_APPENDS: (u64, u64) = (8, 20_000_000);
 /// Unless that is more than so many instructions. A fast guest can turn to the slowest ones, of which a host does 100 million a second.
-const QUIET_TICKS_MAX: u64 = 8_000_000;
+pub(super) const QUIET_TICKS_MAX: u64 = 8_000_000;
 /// No grant has more instructions for one core of a host: the slowest ones then take [`TAKES_NS_MAX`]. All processors of a guest may
 /// wake at once, and a tick is then an instruction of each.
-const CORE_TICKS_MAX: u64 = 40_000_000;
+pub(super) const CORE_TICKS_MAX: u64 = 40_000_000;
 /// Without an input for this long, in nanoseconds, a guest is left to its work.
 pub const QUIET_NS: u64 = 500_000_000;
 /// Most agreed time one entry lets pass, in nanoseconds: half the shortest retransmission timer of Linux (200 ms), so that an

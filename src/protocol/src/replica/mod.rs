@@ -39,11 +39,13 @@ mod cutover;
 mod demand;
 mod distance;
 mod drafts;
+mod execution;
 mod failure_detector;
 mod fair;
 mod follower;
 pub mod grants;
 mod holder;
+mod horizon;
 mod hosts;
 mod lag;
 mod need;
@@ -60,6 +62,7 @@ mod real_time;
 mod relay;
 mod relief;
 mod reload;
+mod repeats;
 mod requests;
 mod roles;
 mod roster;
@@ -86,6 +89,8 @@ pub use failure_detector::Fitnesses;
 pub use failure_detector::{PeerStatus, PeerView};
 pub use fair::flow_of;
 pub use follower::{FollowError, Start};
+#[doc(hidden)]
+pub use horizon::{Horizon, HorizonAction};
 #[doc(hidden)]
 pub use need::{Budget, Unsaved};
 pub use throttle::CHECKPOINT_BYTES;
@@ -151,6 +156,8 @@ pub struct Replica {
     censorship: Censorship,
     drafts: Drafts,
     schedule: Schedule,
+    /// `None`: the shell takes none.
+    horizon_actions: Option<Vec<HorizonAction>>,
 }
 
 impl Replica {
@@ -186,6 +193,7 @@ impl Replica {
             censorship: Censorship::default(),
             drafts: Drafts::new(start.end.index),
             schedule: Schedule::new(),
+            horizon_actions: None,
             settings,
         }
     }
@@ -425,6 +433,7 @@ impl Replica {
         if self.reload(actions) {
             return;
         }
+        self.run_repeats();
         self.propose();
         self.offer(actions);
         self.watch_sequencer(actions);

@@ -60,6 +60,8 @@ pub struct Pending {
     pub ahead: u8,
     /// It was asked more than once.
     pub in_doubt: bool,
+    /// So many repeats of its grant are certain once it is committed.
+    pub horizon: u8,
     pause_ns: u64,
 }
 
@@ -85,6 +87,7 @@ impl Pending {
             since: now_mono,
             ahead: 0,
             in_doubt: false,
+            horizon: 0,
             pause_ns: REPEAT_NS.0,
         }
     }
@@ -130,10 +133,11 @@ impl Pipeline {
         self.pending.front().map(|pending| pending.since)
     }
 
-    /// The instructions that they grant.
+    /// The instructions that they grant, with the repeats that are certain.
     #[must_use]
     pub fn ticks(&self) -> u64 {
-        self.pending.iter().map(|pending| pending.entry.grant.ticks).sum()
+        let ticks = |pending: &Pending| pending.entry.grant.ticks * (1 + u64::from(pending.horizon));
+        self.pending.iter().map(ticks).sum()
     }
 
     /// Whether one of them brings the guest something.
@@ -163,12 +167,12 @@ impl Pipeline {
         (count < depth && !is_late).then(|| newest.since + append_ns * count / (depth * depth))
     }
 
-    /// How far the next entry may let agreed time pass, if the committed ones end at `end`.
+    /// How far the next entry may let agreed time pass, if what is certain ends at `certain`, and what was built at `built`.
     #[must_use]
-    pub fn until_max(&self, end: AgreedTime) -> AgreedTime {
+    pub fn until_max(&self, certain: AgreedTime, built: AgreedTime) -> AgreedTime {
         match self.newest() {
             None => AgreedTime(u64::MAX),
-            Some(newest) => AgreedTime(end.0.saturating_add(PASSES_NS_MAX)).max(newest.grant.until),
+            Some(_) => AgreedTime(certain.0.saturating_add(PASSES_NS_MAX)).max(built),
         }
     }
 

@@ -210,9 +210,11 @@ impl Replica {
         self.ask_pending(actions);
     }
 
-    /// Puts the next entry into the pipeline. False: it is not due, or there is no room.
+    /// Puts the next entry into the pipeline, or advances the horizon instead. False: neither is due, or there is no room.
     fn build_entry(&mut self, actions: &mut Vec<Action>) -> bool {
-        let Some(outlook) = self.outlook() else { return false };
+        let Some((outlook, has_room)) = self.outlook() else {
+            return false;
+        };
         let RoleState::Sequencer(own) = &mut self.role_state else {
             return false;
         };
@@ -224,6 +226,13 @@ impl Replica {
             }
             Due::WhenApplied => return false,
         };
+        if let Some(repeats) = own.sequencer.next_horizon(purpose, &outlook) {
+            self.advance_horizon(repeats);
+            return true;
+        }
+        if !has_room {
+            return false;
+        }
         if self.holds_uploads() {
             self.offer_now(actions);
         }
@@ -250,26 +259,39 @@ impl Replica {
         true
     }
 
-    /// What decides about the next entry. `None`: this node may not build one now.
-    fn outlook(&mut self) -> Option<Outlook> {
-        let (now, depth, lease_ns) = (self.now.mono, self.depth_for_next(), self.lease_ns());
+    /// Whether the pipeline has room for an entry. `None`: this node can neither build one now, nor advance the horizon.
+    fn room(&mut self, depth: u8) -> Option<bool> {
+        let (now, lease_ns) = (self.now.mono, self.lease_ns());
+        let RoleState::Sequencer(own) = &self.role_state else {
+            return None;
+        };
+        if !own.reign.holds(now, lease_ns) {
+            return None;
+        }
+        let room_at = own.sequencer.pipeline.room_at(depth, self.latency.average_ns(), now);
+        if let Some(at) = room_at.filter(|at| *at > now) {
+            self.schedule.wake(at);
+        }
+        let has_room = room_at.is_some_and(|at| at <= now);
+        (has_room || own.sequencer.repeating.is_some() && !own.sequencer.has_urgent()).then_some(has_room)
+    }
+
+    /// What decides about the next entry, and [`Replica::room`].
+    fn outlook(&mut self) -> Option<(Outlook, bool)> {
+        let (now, depth) = (self.now.mono, self.depth_for_next());
+        let has_room = self.room(depth)?;
         let RoleState::Sequencer(own) = &mut self.role_state else {
             return None;
         };
         let (pipeline, end) = (&mut own.sequencer.pipeline, self.follower.end());
-        let room_at = pipeline.room_at(depth, self.latency.average_ns(), now);
-        let room_at = room_at.filter(|_| own.reign.holds(now, lease_ns))?;
-        if room_at > now {
-            self.schedule.wake(room_at);
-            return None;
-        }
         let is_paused = self.drafts.is_paused && self.work.activity() != Activity::Stopped;
         let frozen =
             is_paused || self.drafts.is_parting() || pipeline.ends_in_split(end.index, self.follower.cluster_state());
-        let (until, until_max) = (
-            pipeline.newest().unwrap_or(end).grant.until,
-            pipeline.until_max(end.grant.until),
-        );
+        let until = match own.sequencer.repeating {
+            Some(repeating) => repeating.open.after(repeating.horizon),
+            None => pipeline.newest().unwrap_or(end).grant.until,
+        };
+        let until_max = pipeline.until_max(self.follower.certain_until(), until);
         let (activity, (ahead_entries, ahead_ticks)) = (self.work.activity(), self.follower.ahead());
         // A guest that waits will use little of the grants under way.
         let coming_ticks = if activity == Activity::Busy {
@@ -288,7 +310,7 @@ impl Replica {
             Activity::Busy => (self.offers.crowd.grant_ns(now), 0),
             _ => (0, self.offers.crowd.gather_ns(self.latency.average_ns(), now)),
         };
-        Some(Outlook {
+        let outlook = Outlook {
             now: self.now,
             end: until,
             until_max,
@@ -301,6 +323,10 @@ impl Replica {
             frozen,
             busy_ns: self.busy_ns(rate),
             rate,
+            speed: Some(self.work.ticks_per_s())
+                .filter(|own| *own > 0)
+                .map_or(rate, |own| own.min(rate)),
+            has_horizons: self.horizon_actions.is_some(),
             steady_rate: if depth == 1 {
                 self.work.steadiness.speed().min(rate)
             } else {
@@ -311,6 +337,7 @@ impl Replica {
             rate_min: self.work.lowest_rate(rate),
             cpus_per_core: self.settings.cpus_per_core,
             lead_ns_max: ns(self.settings.lead_max),
-        })
+        };
+        Some((outlook, has_room))
     }
 }

@@ -10,7 +10,7 @@
 //!
 //! Every step is safe at any time, because the log fences itself: a wrong step only causes a pause.
 
-use crate::log::{Entry, Grant, Index, Lease, LogError, Term};
+use crate::log::{Entry, Index, Lease, LogError, Term};
 
 use super::context::context;
 use super::pace::{Backlog, Share};
@@ -331,11 +331,8 @@ impl Replica {
         }
         let id = self.requests.append_id(&self.settings);
         let end = self.follower.end();
-        // The barrier lets no time pass: it only closes the older terms.
-        let grant = Grant {
-            ticks: 0,
-            until: end.grant.until,
-        };
+        // The barrier has no time of its own: it only closes the older terms.
+        let grant = self.follower.cluster_state().barrier_grant(end);
         let barrier = Entry::by(self.settings.me, end, (reign.term, id), Vec::new(), grant);
         let pending = Pending::new(self.signed(barrier, Vec::new()), self.now.mono);
         self.role_state = RoleState::Barrier { reign, pending };

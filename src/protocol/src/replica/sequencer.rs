@@ -3,13 +3,14 @@
 
 use crate::log::{AgreedTime, Entry, Grant, INPUTS_MAX, Index, Input, NodeId, Offer, OfferSignature, Payload, Term};
 
-use super::clock::{AgreedClock, Pace};
+use super::clock::AgreedClock;
 use super::grants::{self, Purpose};
 use super::pipeline::Pipeline;
 use super::queue::Queue;
+use super::repeats::{self, Repeating};
 use super::stretch::Stretch;
 use super::{Activity, Mono, Now};
-use crate::replica::cluster_state::{ClusterState, Marks, Place};
+use crate::replica::cluster_state::{ClusterState, Marks, Place, Quiet};
 
 /// Committed entries that are not executed: enough for many small ones, few enough that a frame does not queue long.
 const ENTRIES_AHEAD_MAX: u64 = 64;
@@ -29,11 +30,11 @@ const IDLE_NS_MAX: u64 = 95_000_000;
 pub struct Outlook {
     /// Now.
     pub now: Now,
-    /// Agreed time at the end of the last entry that was built.
+    /// Agreed time at the end of the last entry that was built, and of its repeats within the horizon.
     pub end: AgreedTime,
     /// [`Pipeline::until_max`].
     pub until_max: AgreedTime,
-    /// Entries committed and not applied here.
+    /// Entries committed and not applied here. Repeats that were handed out together count as one.
     pub ahead_entries: u64,
     /// How long the slowest ready node needs to execute all committed entries, in nanoseconds; for a busy guest also those under way.
     pub work_ns: u64,
@@ -41,7 +42,7 @@ pub struct Outlook {
     pub early_ns: u64,
     /// What the guest does.
     pub activity: Activity,
-    /// The gateway holds answers for the guest.
+    /// [`Applied::gateway_pending`](super::Applied::gateway_pending).
     pub gateway_pending: bool,
     /// There is a split, the last node ends, or the hosts lack room, so no time passes for the guest.
     pub frozen: bool,
@@ -49,7 +50,11 @@ pub struct Outlook {
     pub busy_ns: u64,
     /// [`grants::rate`].
     pub rate: u64,
-    /// The same as the nodes really run it, if grants may be [stretched](super::stretch); otherwise 0.
+    /// The same, but no more than this node runs.
+    pub speed: u64,
+    /// Whether the shell runs repeats before the next entry.
+    pub has_horizons: bool,
+    /// [`Outlook::rate`] as the nodes really run it, if grants may be [stretched](super::stretch); otherwise 0.
     pub steady_rate: u64,
     /// How long a [crowd](super::crowd) lets the grant be.
     pub crowd_ns: u64,
@@ -110,6 +115,9 @@ pub struct Sequencer {
     /// For how many the next entry waits, and since when.
     gathering: Option<(usize, Option<Mono>)>,
     pub stretch: Stretch,
+    /// After the newest entry that was built. `None`: the log has no open grants.
+    quiet: Option<Quiet>,
+    pub repeating: Option<Repeating>,
     /// The appends under way.
     pub pipeline: Pipeline,
     /// Offered inputs that were dropped: known already, early, too large, or too many.
@@ -117,18 +125,22 @@ pub struct Sequencer {
 }
 
 impl Sequencer {
-    /// After the barrier is committed: `cluster_state` and `end` are those of the barrier.
+    /// After the `barrier` is committed. `cluster_state` is that before it.
     #[must_use]
     pub fn new(
         me: NodeId,
-        cluster_state: &ClusterState,
-        (end, pace): (AgreedTime, Pace),
+        (cluster_state, barrier): (&ClusterState, &Entry),
+        clock: AgreedClock,
         now: Now,
         votes_urgent: bool,
     ) -> Sequencer {
+        let mut quiet = cluster_state.quiet();
+        quiet.iter_mut().for_each(|quiet| quiet.take_in(barrier));
         Sequencer {
             me,
-            clock: AgreedClock::new(pace, end, cluster_state.ahead_ns(), now),
+            clock,
+            quiet,
+            repeating: None,
             real_time_at: Mono::default(),
             marks: cluster_state.marks().clone(),
             votes_urgent,
@@ -265,6 +277,20 @@ impl Sequencer {
         }
     }
 
+    /// A horizon that makes the entry needless which is due for `purpose`.
+    pub fn next_horizon(&mut self, purpose: Purpose, outlook: &Outlook) -> Option<u8> {
+        let repeating = self.repeating.filter(|_| outlook.has_horizons && !self.has_urgent())?;
+        let now = self.clock.read(outlook.now, outlook.end, purpose.step_ns_max());
+        repeating.advance(purpose, outlook, now)
+    }
+
+    /// No entry of this term will cut so many `repeats` of the newest one. Returns whether that entry is committed.
+    pub fn advance_horizon(&mut self, repeats: u8) -> bool {
+        self.repeating.iter_mut().for_each(|it| it.horizon = repeats);
+        let newest = self.pipeline.pending_mut().last_mut();
+        newest.map(|pending| pending.horizon = repeats).is_none()
+    }
+
     /// Builds the next entry from the queued offers, after those under way or else after `end`,
     /// and returns it with the signatures of other nodes' offers.
     /// This node's membership inputs get the contents of `membership`, and its real time is read now: what it wrote when it
@@ -289,12 +315,26 @@ impl Sequencer {
         if inputs.iter().any(|input| input.payload.is_for_guest()) {
             self.stretch.note_input(outlook.now.mono);
         }
-        let grant = self.grant(self.pipeline.newest().unwrap_or(end).index.next(), purpose, outlook);
+        let opens = outlook.has_horizons && self.quiet.is_some_and(|quiet| quiet.opens(&inputs, outlook.end));
+        let index = self.pipeline.newest().unwrap_or(end).index.next();
+        let mut grant = self.grant(index, purpose, outlook, opens);
+        if let Some(repeating) = self.repeating {
+            grant.until = repeating.cut(grant.until, purpose, waiting > 0);
+            assert!(
+                repeating.open.repeats_by(grant.until) >= repeating.horizon,
+                "no entry cuts a repeat within the horizon"
+            );
+        }
         let end = self.pipeline.newest().unwrap_or(end);
-        (Entry::by(self.me, end, (term, id), inputs, grant), signatures)
+        let entry = Entry::by(self.me, end, (term, id), inputs, grant);
+        self.quiet.iter_mut().for_each(|quiet| quiet.take_in(&entry));
+        let open = self.quiet.and_then(|quiet| quiet.open());
+        self.repeating = open.map(|open| Repeating { open, horizon: 0 });
+        (entry, signatures)
     }
 
-    fn grant(&mut self, index: Index, purpose: Purpose, outlook: &Outlook) -> Grant {
+    /// `opens`: the entry is going to be open.
+    fn grant(&mut self, index: Index, purpose: Purpose, outlook: &Outlook, opens: bool) -> Grant {
         let Outlook { now, rate, busy_ns, .. } = *outlook;
         let situation = grants::Situation {
             purpose,
@@ -306,6 +346,11 @@ impl Sequencer {
             lead_ns_max: outlook.lead_ns_max,
             cpus_per_core: outlook.cpus_per_core,
         };
+        if opens && let Some(open) = repeats::open_grant(grants::grant(&situation), purpose, outlook, situation.now) {
+            self.stretch.note_built(index, now.mono, 0);
+            let until = open.until.min(outlook.until_max);
+            return Grant { until, ..open };
+        }
         let silence_ns = self.stretch.silence_ns(now.mono);
         // The expected input finds as much work before it as it would with short grants.
         let surplus_ns = outlook.work_ns.saturating_sub(grants::takes_ns(rate, busy_ns) * 3 / 2);
@@ -366,15 +411,15 @@ mod tests {
     use super::*;
     use crate::log::{Button, Index, InputId, NodeId};
 
+    fn sequencer(me: NodeId) -> Sequencer {
+        let clock = AgreedClock::new(Default::default(), AgreedTime(0), 0, Now::default());
+        let barrier = Entry::genesis([0; 32], AgreedTime(0));
+        Sequencer::new(me, (&ClusterState::default(), &barrier), clock, Now::default(), false)
+    }
+
     #[test]
     fn an_own_offer_that_comes_back_loses_its_signature() {
-        let mut sequencer = Sequencer::new(
-            NodeId(1),
-            &ClusterState::default(),
-            (AgreedTime(0), Pace::Gentle),
-            Now::default(),
-            false,
-        );
+        let mut sequencer = sequencer(NodeId(1));
         let id = InputId {
             origin: NodeId(1),
             incarnation: 1,
@@ -392,13 +437,7 @@ mod tests {
 
     #[test]
     fn a_vote_is_in_the_next_entry_however_many_nodes_are_flooded() {
-        let mut sequencer = Sequencer::new(
-            NodeId(30),
-            &ClusterState::default(),
-            (AgreedTime(0), Pace::Gentle),
-            Now::default(),
-            false,
-        );
+        let mut sequencer = sequencer(NodeId(30));
         let mut offer = |origin, sequence, payload| {
             let id = InputId {
                 origin: NodeId(origin),

@@ -1,7 +1,7 @@
 //! Agreed time never goes backwards, terms do not either, and a guest never lives through a pause at once: over any span,
 //! agreed time passes at most twice as fast as true time, and a little.
 
-use quorate_protocol::log::{AgreedTime, Term};
+use quorate_protocol::log::{AgreedTime, Entry, Term};
 
 use super::Invariant;
 use crate::facts::Fact;
@@ -10,12 +10,33 @@ use crate::facts::Fact;
 const AT_ONCE_NS: i64 = 250_000_000;
 /// A new sequencer's clock starts where the log ends, which an idle guest's last entry leads by as much.
 const TAKEOVER_NS: i64 = 50_000_000;
+/// Its barrier also runs the repeats that are left of an open grant. No input has come for half a second then.
+const REPEATS_NS: i64 = 450_000_000;
 
 #[derive(Default)]
 pub struct AgreedTimes {
     last: Option<(Term, AgreedTime)>,
     /// The least that agreed time was ahead of true time, were that twice as fast.
     least_ns: Option<i64>,
+    /// The end of the last entry, or its horizon.
+    certain: AgreedTime,
+}
+
+impl AgreedTimes {
+    fn follow(&mut self, entry: &Entry) -> Result<(), String> {
+        let now = (entry.term, entry.grant.until);
+        let Some(last) = self.last.replace(now) else {
+            return Ok(());
+        };
+        if now.0 < last.0 || now.1 < last.1 {
+            return Err(format!("{now:?} after {last:?} at {}", entry.index.0));
+        }
+        if now.0 > last.0 {
+            let repeats_ns = (now.1.0.saturating_sub(self.certain.0) as i64).min(REPEATS_NS);
+            self.least_ns = self.least_ns.map(|least| least + TAKEOVER_NS + repeats_ns);
+        }
+        Ok(())
+    }
 }
 
 impl Invariant for AgreedTimes {
@@ -24,28 +45,21 @@ impl Invariant for AgreedTimes {
     }
 
     fn observe(&mut self, fact: &Fact) -> Result<(), String> {
-        let Fact::Committed { entry, at } = fact else {
-            return Ok(());
+        let (until, at) = match fact {
+            Fact::Committed { entry, at } => {
+                self.follow(entry)?;
+                (entry.grant.until, at)
+            }
+            Fact::Announced { until, at } => (*until, at),
+            _ => return Ok(()),
         };
-        let now = (entry.term, entry.grant.until);
-        if let Some(last) = self.last.replace(now) {
-            if now.0 < last.0 || now.1 < last.1 {
-                return Err(format!("{now:?} after {last:?} at {}", entry.index.0));
-            }
-            if now.0 > last.0 {
-                self.least_ns = self.least_ns.map(|least| least + TAKEOVER_NS);
-            }
-        }
+        self.certain = self.certain.max(until);
         // The hosts' clocks drift by 200 ppm, and the agreed one leans by as much.
-        let ahead_ns = now.1.0 as i64 - (2 * at + at / 1_000) as i64;
+        let ahead_ns = until.0 as i64 - (2 * at + at / 1_000) as i64;
         let least_ns = self.least_ns.map_or(ahead_ns, |least| least.min(ahead_ns));
         self.least_ns = Some(least_ns);
         if ahead_ns - least_ns > AT_ONCE_NS {
-            return Err(format!(
-                "{} ns pass at once before {}",
-                ahead_ns - least_ns,
-                entry.index.0
-            ));
+            return Err(format!("{} ns pass at once before {until:?}", ahead_ns - least_ns));
         }
         Ok(())
     }
@@ -55,7 +69,7 @@ impl Invariant for AgreedTimes {
 mod tests {
     use std::sync::Arc;
 
-    use quorate_protocol::log::{Entry, Grant, Index};
+    use quorate_protocol::log::{Grant, Index};
 
     use super::*;
     use crate::dice::MS;

@@ -14,6 +14,7 @@ mod kept_entries;
 mod loaded_checkpoints;
 mod one_history;
 mod outputs;
+mod repeats;
 mod standstill;
 
 use crate::facts::Fact;
@@ -40,6 +41,7 @@ impl Invariants {
             others: vec![
                 Box::new(one_history::OneHistory::new(genesis)),
                 Box::new(execution_order::ExecutionOrder::default()),
+                Box::new(repeats::Repeats::default()),
                 Box::new(digests::Digests::default()),
                 Box::new(fresh_outputs::FreshOutputs::default()),
                 Box::new(outputs::Outputs::default()),

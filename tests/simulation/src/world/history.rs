@@ -79,7 +79,7 @@ impl World {
         let lost = history.line.split_off(branch[0].index.0 as usize);
         history.line.extend(branch);
         if !lost.is_empty() || !has_proposed {
-            self.cluster_state = ClusterState::default();
+            self.cluster_state = ClusterState::at(&self.genesis);
             for entry in &history.line[1..history.line.len() - usize::from(has_proposed)] {
                 self.cluster_state.take_in(entry).expect("nodes have run it");
             }

@@ -32,4 +32,12 @@ pub enum Mutation {
     GoesBack,
     /// A candidate is not told that its peers know entries which the database lacks.
     IgnoresPeers,
+    /// A node runs all repeats of an open grant as soon as it may run one.
+    RunsBeyondHorizon,
+    /// A sequencer announces a repeat that it may yet cut.
+    AnnouncesTooFar,
+    /// A new sequencer's barrier cuts an open grant.
+    BarrierCuts,
+    /// A node runs only the repeats that it has heard of, and not the others that the next entry leaves.
+    SkipsRepeats,
 }

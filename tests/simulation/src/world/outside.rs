@@ -62,6 +62,10 @@ impl Edge {
         self.egress.follow(entry, received);
     }
 
+    pub fn begin_repeats(&mut self, received: u64) {
+        self.egress.begin(received);
+    }
+
     /// What leaves because of `effect`.
     fn perform(&mut self, effect: &Effect, now: u64) -> Vec<Vec<u8>> {
         match effect {

@@ -12,7 +12,7 @@ use quorate_protocol::replica::{
 
 use super::checkpoints::{Job, Uploader};
 use super::outside::{CONFIRM_MAX, Edge};
-use super::{Coming, Item, Mutation, Process, World};
+use super::{Coming, Item, Mutation, Order, Process, World};
 use crate::dice::{MS, US};
 use crate::facts::Fact;
 use crate::fake_log::now_or_never;
@@ -59,6 +59,9 @@ impl World {
         };
         let mono = self.read_clock(node).mono.0;
         let mut replica = Replica::new(settings, start).with_budget(self.checkpoint_cost.map(|_| BUDGET));
+        if self.has_horizons {
+            replica = replica.with_horizons();
+        }
         if self.catches_up_fast {
             replica.catch_up_fast();
         }
@@ -308,6 +311,8 @@ impl World {
             Item::Event(event) => self.handle(node, event),
             Item::Effect(index, ordinal, effect) => self.let_out(node, index, ordinal, &effect),
             Item::Ran(index, ran, ran_ns, jobs) => self.ran(node, index, &ran, ran_ns, jobs),
+            Item::Horizon(from, horizon) => self.hear_horizon(node, from, horizon),
+            Item::Repeated(index, ran, ran_ns) => self.repeated(node, index, &ran, ran_ns),
             Item::Missing => self.leave_agreement(node, None),
         }
     }
@@ -358,7 +363,7 @@ impl World {
         };
         let mut actions = Vec::new();
         process.replica.handle(event, now, &mut actions);
-        let deadline = process.replica.deadline();
+        let (deadline, of_horizons) = (process.replica.deadline(), process.replica.take_horizon_actions());
         let refused = actions.iter().any(|action| matches!(action, Action::Refused(_)));
         if let Some((number, flow)) = local.filter(|_| !refused) {
             let incarnation = self.incarnation(node);
@@ -373,6 +378,11 @@ impl World {
         for action in actions {
             if self.host(node).life == life {
                 self.act(node, action);
+            }
+        }
+        for action in of_horizons {
+            if self.host(node).life == life && self.replica(node).is_some() {
+                self.act_on_horizon(node, action);
             }
         }
         let host = self.host(node);
@@ -452,13 +462,14 @@ impl World {
         });
         let mono = self.read_clock(node).mono.0;
         if let Some(process) = &mut self.host(node).process {
-            process.queue.push_back((entry, mono));
+            process.queue.push_back((Order::Apply(entry), mono));
         }
         self.run(node);
     }
 
     pub(super) fn run(&mut self, node: NodeId) {
         let diverges = self.mutation == Mutation::Diverges && node == NodeId(1);
+        let skips = self.mutation == Mutation::SkipsRepeats;
         let (retires, draft_ns) = (self.dice.one_in(2), self.draft_ns);
         let host = self.host(node);
         let (life, speed) = (host.life, host.speed / host.shared);
@@ -466,12 +477,18 @@ impl World {
         if process.running {
             return;
         }
-        let Some((entry, received)) = process.queue.pop_front() else {
+        let Some((order, received)) = process.queue.pop_front() else {
             return;
         };
         process.running = true;
+        let entry = match order {
+            Order::Apply(entry) => entry,
+            Order::Repeats(horizon) => return self.run_repeats(node, horizon, received),
+        };
         process.edge.begin(&entry, received);
-        let mut ran = process.guest.apply(&entry, u8::from(diverges && entry.index.0 > 20));
+        let repeats = process.guest.cluster_state().repeats_before(&entry);
+        let repeated = process.guest.repeat(if skips { 0 } else { repeats });
+        let mut ran = (process.guest.apply(&entry, u8::from(diverges && entry.index.0 > 20))).after(repeated);
         let takes_ns = |ticks: u64| 2 * US + ticks * 1000 / (speed / 1_000_000);
         let takes_draft = ran.turns.iter().any(|turn| matches!(turn, ClusterEvent::Snapshot(_)));
         let ran_ns = takes_ns(ran.executed) + u64::from(takes_draft) * draft_ns;

@@ -16,7 +16,8 @@ impl World {
         Some(&mut self.host(node).process.as_mut()?.replica)
     }
 
-    pub(super) fn ask(&mut self, node: NodeId, tag: u64, request: LogRequest) {
+    pub(super) fn ask(&mut self, node: NodeId, tag: u64, mut request: LogRequest) {
+        self.mutate_barrier(node, &mut request);
         let appends = matches!(request, LogRequest::Append { .. } | LogRequest::Barrier(_));
         let (mono, sessions) = (self.read_clock(node).mono.0, usize::from(self.sessions));
         self.happened.ahead += u64::from(matches!(request, LogRequest::Append { ahead: 1.., .. }));
@@ -114,12 +115,17 @@ impl World {
             )
         });
         self.granted += entry.grant.ticks;
-        self.longest_pause_ns = self.longest_pause_ns.max(self.now - self.committed_at);
-        self.committed_at = self.now;
+        self.note_time_passes();
+        self.note_cut(&entry);
         let (entry, at) = (Arc::new(entry), self.now);
         let committed = Arc::clone(&entry);
         self.fact(&Fact::Committed { entry, at });
         self.turn(&committed);
+    }
+
+    pub(super) fn note_time_passes(&mut self) {
+        self.longest_pause_ns = self.longest_pause_ns.max(self.now - self.committed_at);
+        self.committed_at = self.now;
     }
 
     pub fn connect(&mut self, a: NodeId, b: NodeId) {

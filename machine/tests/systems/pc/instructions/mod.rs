@@ -17,7 +17,7 @@ mod verdict;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use iced_x86::{Code, EncodingKind, FlowControl};
+use iced_x86::{Code, CpuidFeature, EncodingKind, FlowControl};
 use machine::{CpuModel, Definition, Disturbance, Flush, Machine, Version3};
 
 use super::programs::{is_emulated, is_printed_on_another_host};
@@ -288,6 +288,37 @@ fn hardware_version_4_adds_only_aes_and_pclmulqdq() {
     });
     third[0].1[0] ^= 1 << 25 | 1 << 1;
     assert_eq!(fourth, third);
+}
+
+#[test]
+fn aes_of_hardware_version_4_is_the_same_twice_and_when_cut() {
+    let Some(mut program) = program(CpuModel::V2) else {
+        return;
+    };
+    let mut version = Version3::default();
+    version.is_version_4 = true;
+    program.board = version.board();
+    program.options.pc.get_or_insert_default();
+    let is_added = |code: &Code| matches!(code.cpuid_features(), [CpuidFeature::AES | CpuidFeature::PCLMULQDQ]);
+    let (codes, mut values) = (
+        Vec::from_iter(table(64).filter(is_added)),
+        Values::for_model(CpuModel::V2, 5),
+    );
+    let case = |code: &Code| Some(Case::new(64, &[encode(*code, 64, &mut values)?], &mut values)?.before);
+    let cases = Vec::from_iter(codes.iter().cycle().filter_map(case).take(700));
+    let definition = with_cases(&program, cases.iter());
+    let [(calm, expected), (again, _)] = [0; 2].map(|_| {
+        let mut machine = Machine::new(&definition).unwrap();
+        let results = in_guest(&mut machine, cases.len(), |machine| drop(machine.save()));
+        (machine, results)
+    });
+    let completed = expected
+        .iter()
+        .filter(|it| it.word(state::VECTOR) == BREAKPOINT)
+        .count();
+    assert!(codes.len() == 7 && completed > 200, "{codes:?}: {completed}");
+    assert_eq!(again.digest(), calm.digest());
+    is_the_same_when_cut(&definition, cases.len(), &expected, &calm);
 }
 
 /// What CPUID says at the [`LEAVES`].

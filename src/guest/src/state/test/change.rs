@@ -415,7 +415,7 @@ fn a_pc_gets_the_second_revision_with_its_ports_and_then_the_third() {
     let (last, mut seen) = (genesis.clone(), Vec::new());
     let mut story = Story { last, offered: 0 };
     let mut entries = Vec::new();
-    for next in [old.clone().with_ports(), old.with_ports().with_third_revision()] {
+    for next in [old.clone().with_ports(), old.with_ports().modernized(true)] {
         entries.extend(cutover(&mut story, next.encode(), None));
         entries.push(story.entry(vec![]));
     }

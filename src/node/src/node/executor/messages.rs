@@ -148,6 +148,12 @@ pub(super) enum Order {
         /// Only the outputs of flows that this node owns are likely to leave here.
         is_silent: bool,
     },
+    /// Runs the repeats of the last entry's grant up to `horizon`. The rest is as for an entry.
+    Repeat {
+        horizon: u8,
+        received: u64,
+        is_silent: bool,
+    },
     /// A bit for each seat that has a viewer.
     Watched(u32),
     Evidence,
@@ -168,7 +174,7 @@ pub(super) enum News {
     GivesBack(Vec<u32>),
     /// Nor is this image. Its file may have been removed, and takes space while it is open.
     DropsImage(u32),
-    /// The next entry begins.
+    /// The next entry begins, or the next repeats.
     Begins,
     /// Its bytes are the tail.
     Output {
@@ -192,7 +198,7 @@ pub(super) enum News {
     Released(u64),
     /// An output has waited in vain.
     Withheld,
-    /// The entry is applied.
+    /// What has begun is applied.
     Ran(Box<Ran>),
     Vote(StateDigest),
     Unsaved(Unsaved),
@@ -207,8 +213,11 @@ pub(super) enum News {
     Flows(Listed),
     /// The digest of the present state, for all who wait for it.
     Digest([u8; 32]),
-    /// An [`Order::Digest`] has come, and will be answered if this is true.
-    Asked(bool),
+    /// An [`Order::Digest`] has come. It is answered after this entry if that `is_possible`.
+    Asked {
+        at: Index,
+        is_possible: bool,
+    },
     /// An [`Order::Watched`] has come.
     Looks,
     Port(u8, PortNews),
@@ -314,6 +323,8 @@ pub(super) struct Ran {
 #[derive(Serialize, Deserialize)]
 pub(super) struct Observed {
     pub passed_us: u64,
+    /// For each vCPU.
+    pub granted_ticks: u64,
     pub read_bytes: u64,
     pub written_bytes: u64,
     pub sent_bytes: u64,

@@ -10,6 +10,7 @@ mod ballot;
 mod checkpoints;
 mod events;
 mod marks;
+mod open_grants;
 mod operators;
 mod orders;
 mod settings;
@@ -28,6 +29,9 @@ pub use ballot::{Ballot, Verdict};
 pub use checkpoints::Requested;
 pub use events::{AuditAction, ClusterEvent};
 pub use marks::{Marks, Place};
+#[doc(hidden)]
+pub use open_grants::OpenGrant;
+pub(super) use open_grants::{Quiet, REPEATS_MAX};
 pub use operators::{Ignored, Operators};
 pub use settings::SettingsEntry;
 use split::Doubt;
@@ -114,6 +118,7 @@ impl ClusterState {
                 Err(why) => turns.push(ClusterEvent::Ignored { place, origin, why }),
             }
         }
+        self.note_grant(entry);
         self.operators.end(entry);
         self.web_users.end(entry, self.ahead_ns);
         Ok(turns)

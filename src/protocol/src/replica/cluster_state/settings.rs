@@ -108,7 +108,11 @@ impl ClusterState {
             return;
         }
         let Some(Proposal {
-            text, places, removed, ..
+            text,
+            outline,
+            places,
+            removed,
+            ..
         }) = self.versions.settings.proposed.take()
         else {
             return;
@@ -125,6 +129,7 @@ impl ClusterState {
         self.counted.clear();
         self.settled = self.settled.max(Some(index));
         self.versions.active = None;
+        self.configure_grants(outline.as_ref(), self.now);
         self.versions.settings.removed = removed;
         self.versions.settings.settings_entry = Some(SettingsEntry { entry: index, text });
         turns.extend([self.membership(), ClusterEvent::Adopted, ClusterEvent::Switched]);

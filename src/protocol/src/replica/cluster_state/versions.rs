@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::settings::LoggedSettings;
-use super::{ClusterEvent, ClusterState};
+use super::{ClusterEvent, ClusterState, Quiet};
 use crate::log::{Entry, Finding, Index, InputId, NodeId, Payload, Proposal, Step, Version};
 
 /// The versions that the log names.
@@ -18,6 +18,8 @@ pub(super) struct Versions {
     running: Option<Version>,
     pub active: Option<ActiveProposal>,
     pub settings: LoggedSettings,
+    /// `None`: the log has no open grants.
+    pub quiet: Option<Quiet>,
 }
 
 type Encoded = (Option<Version>, Rest);
@@ -28,19 +30,22 @@ enum Rest {
     Nothing,
     ActiveProposal(ActiveProposal),
     WithSettings(Option<ActiveProposal>, Box<LoggedSettings>),
+    WithOpenGrants(Option<ActiveProposal>, Box<LoggedSettings>, Quiet),
 }
 
 impl From<Encoded> for Versions {
     fn from((running, rest): Encoded) -> Versions {
-        let (active, settings) = match rest {
+        let (active, settings, quiet) = match rest {
             Rest::Nothing => Default::default(),
-            Rest::ActiveProposal(active) => (Some(active), LoggedSettings::default()),
-            Rest::WithSettings(active, settings) => (active, *settings),
+            Rest::ActiveProposal(active) => (Some(active), LoggedSettings::default(), None),
+            Rest::WithSettings(active, settings) => (active, *settings, None),
+            Rest::WithOpenGrants(active, settings, quiet) => (active, *settings, Some(quiet)),
         };
         Versions {
             running,
             active,
             settings,
+            quiet,
         }
     }
 }
@@ -51,11 +56,13 @@ impl From<Versions> for Encoded {
             running,
             active,
             settings,
+            quiet,
         }: Versions,
     ) -> Encoded {
-        match settings == LoggedSettings::default() {
-            true => (running, active.map_or(Rest::Nothing, Rest::ActiveProposal)),
-            false => (running, Rest::WithSettings(active, Box::new(settings))),
+        match (quiet, settings == LoggedSettings::default()) {
+            (Some(quiet), _) => (running, Rest::WithOpenGrants(active, Box::new(settings), quiet)),
+            (None, true) => (running, active.map_or(Rest::Nothing, Rest::ActiveProposal)),
+            (None, false) => (running, Rest::WithSettings(active, Box::new(settings))),
         }
     }
 }
@@ -103,6 +110,8 @@ impl ClusterState {
         {
             cluster_state.versions.running = Some(version.clone());
         }
+        let mut steps = genesis.inputs.iter().filter_map(|input| input.payload.step());
+        cluster_state.configure_grants(steps.find_map(Step::device_config), genesis.grant.until);
         cluster_state
     }
 

@@ -92,7 +92,7 @@ fn the_executor_gets_a_bounded_lead_and_reports_in_order() {
         follower.take_in(entry.to_row()).expect("it fits");
     }
     let handed = std::iter::from_fn(|| follower.next_to_run()).count();
-    assert_eq!(handed, RUN_AHEAD);
+    assert_eq!(handed, crate::replica::execution::RUN_AHEAD);
     assert_eq!(follower.ahead(), (200, 2000));
     assert!(follower.applied_one(Index(2)).is_err());
     assert_eq!(follower.applied(), Index(0));
@@ -107,7 +107,7 @@ fn a_slow_executor_leaves_the_rest_in_the_store() {
     }
     assert_eq!(follower.room(), 0);
     assert!(!follower.wants_reading());
-    assert!(follower.waiting.len() == WAITING_MAX && follower.stash.len() == STASH_MAX);
+    assert!(follower.execution.waiting().0 == WAITING_MAX && follower.stash.len() == STASH_MAX);
 }
 
 proptest! {

@@ -9,7 +9,7 @@
 use std::fs::File;
 use std::ops::RangeInclusive;
 
-use quorate_guest::state::{Care, VOTE_EVERY_NS};
+use quorate_guest::state::{Care, Guest, VOTE_EVERY_NS};
 use quorate_host::crash::{Crash, Watch};
 use quorate_protocol::log::{AgreedTime, Entry, Index, Payload};
 use tracing::{error, warn};
@@ -50,24 +50,33 @@ impl Crashes {
 
     /// `entry` begins. Returns how to apply it.
     pub(super) fn begin(&mut self, entry: &Entry) -> Care {
-        let chain = u64::from_le_bytes(*entry.chain.0.first_chunk().expect("a hash is longer"));
-        self.watch.iter().for_each(|watch| watch.begin(entry.index.0, chain));
-        let care = match care(&self.ahead, entry.index.0, chain) {
+        self.begin_at(entry.index, name(&entry.chain.0), entry.grant.until)
+    }
+
+    /// The same for the next repeat of `guest`, which ends at `until`. It is a part of the next entry, whose chain hash nobody knows yet.
+    pub(super) fn begin_repeat(&mut self, guest: &Guest, until: AgreedTime) -> Care {
+        let chain = blake3::keyed_hash(&guest.chain(), &[guest.repeats()]);
+        self.begin_at(guest.applied().next(), name(chain.as_bytes()), until)
+    }
+
+    fn begin_at(&mut self, index: Index, chain: u64, until: AgreedTime) -> Care {
+        self.watch.iter().for_each(|watch| watch.begin(index.0, chain));
+        let care = match care(&self.ahead, index.0, chain) {
             Care::Usual if self.is_always_portable => Care::Portable,
             care => care,
         };
         if matches!(care, Care::FailAfter(_)) {
             error!(
-                entry = entry.index.0,
+                entry = index.0,
                 "the CPU engine has crashed twice in this entry: the guest is stopped there"
             );
             self.abstention = Some(Abstention {
-                entries: entry.index..=entry.index,
-                until: AgreedTime(entry.grant.until.0.saturating_add(ABSTAINS_NS)),
+                entries: index..=index,
+                until: AgreedTime(until.0.saturating_add(ABSTAINS_NS)),
             });
         }
-        if let Some(Abstention { entries, .. }) = self.abstention.as_mut().filter(|it| entry.grant.until <= it.until) {
-            *entries = *entries.start()..=entry.index;
+        if let Some(Abstention { entries, .. }) = self.abstention.as_mut().filter(|it| until <= it.until) {
+            *entries = *entries.start()..=index;
         }
         care
     }
@@ -89,6 +98,11 @@ impl Crashes {
             _ => None,
         })
     }
+}
+
+/// What a crash's record has of a chain hash.
+fn name(chain: &[u8; 32]) -> u64 {
+    u64::from_le_bytes(*chain.first_chunk().expect("a hash is longer"))
 }
 
 fn care(ahead: &[Crash], index: u64, chain: u64) -> Care {

@@ -11,6 +11,7 @@ mod line;
 mod observed;
 mod pictures;
 mod ports;
+mod running;
 mod warm;
 mod work;
 

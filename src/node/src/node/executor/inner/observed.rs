@@ -1,9 +1,10 @@
 //! What the node's graphs and history need of each entry.
 
 use machine::{Activity, Machine};
-use quorate_guest::state::{Effect, Guest, Outcome};
-use quorate_protocol::log::Entry;
+use quorate_guest::state::{Effect, Guest};
+use quorate_protocol::log::Input;
 
+use super::running::Done;
 use crate::node::executor::messages::Observed;
 
 /// A machine's counters.
@@ -26,11 +27,11 @@ impl Counts {
         }
     }
 
-    /// These are from before `entry`. `is_first`: the node knows nothing of the guest yet.
-    pub(super) fn observe(&self, guest: &Guest, (entry, outcome): (&Entry, &Outcome), is_first: bool) -> Observed {
-        let machine = guest.machine();
+    /// These are from before the guest has `done` that with `inputs`. `is_first`: the node knows nothing of the guest yet.
+    pub(super) fn observe(&self, guest: &Guest, (inputs, done): (&[Input], &Done), is_first: bool) -> Observed {
+        let (machine, outcome) = (guest.machine(), &done.outcome);
         let after = Counts::of(machine);
-        let is_news = after.is_off != self.is_off || entry.inputs.iter().any(|it| it.payload.act().is_some());
+        let is_news = after.is_off != self.is_off || inputs.iter().any(|it| it.payload.act().is_some());
         let view = || serde_json::to_string(&guest.view()).expect("plain data");
         let sent = outcome.effects.iter().map(|effect| match effect {
             Effect::Emit(output) => output.bytes.len() as u64,
@@ -38,13 +39,14 @@ impl Counts {
         });
         Observed {
             passed_us: after.time_us.saturating_sub(self.time_us),
+            granted_ticks: done.ticks,
             read_bytes: after.disks[0].saturating_sub(self.disks[0]),
             written_bytes: after.disks[1].saturating_sub(self.disks[1]),
             sent_bytes: sent.sum(),
             has_booted: after.resets > self.resets,
             has_reverted: after.reverts > self.reverts,
             is_in_kernel: machine.activity() == Activity::Busy && !machine.runs_user_code(),
-            restart: guest.restart(),
+            restart: done.restart,
             view: (outcome.vote || is_news || is_first).then(|| (view(), machine.ram_used_bytes())),
         }
     }

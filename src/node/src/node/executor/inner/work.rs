@@ -10,8 +10,8 @@ use machine::disk::Overlay;
 use machine::state::Part;
 use nat::view::ViewChange;
 use quorate_guest::checkpoint::Record;
-use quorate_guest::state::{Effect, LateDigest, Outcome, Output};
-use quorate_protocol::log::{Entry, Index, NodeId, Payload, StateDigest};
+use quorate_guest::state::{Effect, LateDigest, Outcome, append_serial};
+use quorate_protocol::log::{Entry, Index, Input, NodeId, Payload, StateDigest};
 use quorate_protocol::replica::cluster_state::ClusterEvent;
 
 use super::RunningGuest;
@@ -21,6 +21,7 @@ use super::line::Line;
 use super::observed::Counts;
 use super::pictures::Pictures;
 use super::ports;
+use super::running::{Done, Outlet, tell_output};
 use crate::admin::DiskStatus;
 use crate::node::executor::frames::{Frames, invalid};
 use crate::node::executor::messages::{Ask, Call, News, Order, Ran, Run};
@@ -30,10 +31,6 @@ use crate::node::flows::Listed;
 const DIGESTS_WAITING_MAX: usize = 32;
 /// A guest can let its watchdog run out in every entry, and must not fill the host's journal.
 const WATCHDOG_QUIET_NS: u64 = 10_000_000_000;
-/// Each output of an entry with at most so many inputs goes to the node at once.
-const FEW_INPUTS: usize = 4;
-/// Otherwise the guest has many answers to give, and the node is woken at most this often.
-const BATCH_EVERY: Duration = Duration::from_micros(250);
 
 /// Until the order to leave.
 pub(super) fn run(run: Run, warm: &mut RunningGuest, orders: &mut Frames, line: &Line) -> io::Result<()> {
@@ -49,6 +46,7 @@ pub(super) fn run(run: Run, warm: &mut RunningGuest, orders: &mut Frames, line: 
         ports: ports::Told::nothing(run.nics),
         wanted: Vec::new(),
         record: Record::default(),
+        printed: Vec::new(),
         held: run.holds_outputs.then(Held::default),
         own: OwnDigests::default(),
         watchdog_quiet_until: 0,
@@ -80,6 +78,8 @@ struct Work<'a> {
     wanted: Vec<Index>,
     /// Output that waits for the next checkpoint.
     record: Record,
+    /// Serial output is named by its entry, so that of repeats waits for the next one.
+    printed: Vec<machine::SerialOut>,
     /// Outputs that wait for a majority; `None`: they need none.
     held: Option<Held>,
     own: OwnDigests,
@@ -114,15 +114,14 @@ impl Work<'_> {
                 received,
                 is_silent,
             } => {
-                let ran = self.apply(&entry, received, is_silent);
-                self.ports.follow(&self.warm.guest, line);
-                line.tell_given_back();
-                line.tell(&News::Ran(Box::new(ran)), &[]);
-                line.flush();
-                self.answer_digests();
-                self.pictures.capture.ran(entry.seats_used());
-                self.warm.look_ahead();
+                let horizon = self.warm.guest.cluster_state().repeats_before(&entry);
+                self.run(horizon, Some(&entry), (received, is_silent));
             }
+            Order::Repeat {
+                horizon,
+                received,
+                is_silent,
+            } => self.run(horizon, None, (received, is_silent)),
             Order::Watched(seats) => {
                 self.pictures.watch(seats);
                 line.tell(&News::Looks, &[]);
@@ -134,11 +133,14 @@ impl Work<'_> {
             Order::Flows(after) => line.tell(&News::Flows(Listed::of(&self.warm.guest, after)), &[]),
             Order::SnapshotAll => self.warm.lose_base(),
             Order::Digest(at) => {
-                let applied = self.warm.guest.applied();
-                let at = at.unwrap_or(applied);
-                let is_possible = at == applied || at > applied && self.wanted.len() < DIGESTS_WAITING_MAX;
+                // Repeats have changed the state after the last entry.
+                let (applied, has_repeated) = (self.warm.guest.applied(), self.warm.guest.repeats() > 0);
+                let first = if has_repeated { applied.next() } else { applied };
+                let at = at.unwrap_or(first);
+                let is_now = at == applied && !has_repeated;
+                let is_possible = is_now || at > applied && self.wanted.len() < DIGESTS_WAITING_MAX;
                 self.wanted.extend(is_possible.then_some(at));
-                line.tell(&News::Asked(is_possible), &[]);
+                line.tell(&News::Asked { at, is_possible }, &[]);
                 self.answer_digests();
             }
             Order::Announce => ports::announce(&self.warm.guest, line),
@@ -147,30 +149,53 @@ impl Work<'_> {
         ControlFlow::Continue(())
     }
 
-    fn apply(&mut self, entry: &Entry, received: u64, is_silent: bool) -> Ran {
-        let start = Instant::now();
+    /// Runs the repeats up to `horizon`, and then the `entry` if there is one.
+    fn run(&mut self, horizon: u8, entry: Option<&Entry>, order: (u64, bool)) {
+        let (ran, line) = (self.apply(horizon, entry, order), self.line);
+        self.ports.follow(&self.warm.guest, line);
+        line.tell_given_back();
+        line.tell(&News::Ran(Box::new(ran)), &[]);
+        line.flush();
+        self.answer_digests();
+        self.pictures.capture.ran(entry.into_iter().flat_map(Entry::seats_used));
+        self.warm.look_ahead();
+    }
+
+    fn apply(&mut self, horizon: u8, entry: Option<&Entry>, (received, is_silent): (u64, bool)) -> Ran {
+        let (start, index) = (Instant::now(), self.warm.guest.applied().next());
+        let inputs = entry.map_or(&[][..], |entry| &entry.inputs);
         let had_timed_out = self.warm.guest.machine().has_watchdog_timed_out();
         let before = Counts::of(self.warm.guest.machine());
-        let outcome = self.execute(entry, received, is_silent);
+        let done = self.execute(horizon, entry, (received, is_silent));
         let is_first = !std::mem::replace(&mut self.has_run, true);
-        let observed = before.observe(&self.warm.guest, (entry, &outcome), is_first);
+        let observed = before.observe(&self.warm.guest, (inputs, &done), is_first);
         self.vote_late(start.elapsed()); // it is a part of the guest's speed, by which the nodes keep in step
-        let ran_ns = u64::try_from(start.elapsed().as_nanos()).unwrap_or(u64::MAX);
-        self.record(entry, &outcome);
-        if !had_timed_out {
-            self.report_watchdog(entry.index, received);
+        let (ran_ns, mut outcome) = (
+            u64::try_from(start.elapsed().as_nanos()).unwrap_or(u64::MAX),
+            done.outcome,
+        );
+        append_serial(&mut self.printed, std::mem::take(&mut outcome.serial));
+        if entry.is_some() {
+            outcome.serial = std::mem::take(&mut self.printed);
         }
-        let stands = Instant::now();
-        let (digest, vote) = self.begin_vote(entry.index, &outcome);
-        let (snapshot_ns, differs) = self.conclude(entry, &outcome.turns, digest, stands);
+        self.record(index, inputs, &outcome);
+        if !had_timed_out {
+            self.report_watchdog(index, received);
+        }
+        let (vote, (snapshot_ns, differs)) = entry.map_or_else(Default::default, |entry| {
+            let stands = Instant::now();
+            let (digest, vote) = self.begin_vote(entry.index, &outcome);
+            (vote, self.conclude(entry, &outcome.turns, digest, stands))
+        });
         if outcome.vote {
             self.line.tell(&News::Unsaved(self.warm.unsaved()), &[]);
         }
         let views = self.changed_views();
         let (guest, machine) = (&self.warm.guest, self.warm.guest.machine());
+        let is_held = |held: &Held| held.newest() > Some(guest.applied());
         Ran {
             activity: outcome.activity,
-            gateway_pending: guest.gateway_pending(),
+            gateway_pending: guest.gateway_pending() || !self.printed.is_empty() || self.held.iter().any(is_held),
             executed: outcome.executed,
             ran_ns,
             time: guest.time(),
@@ -241,49 +266,22 @@ impl Work<'_> {
         }
     }
 
-    /// Lets the guest apply `entry`, and passes on its effects. A crash meanwhile is recorded.
-    fn execute(&mut self, entry: &Entry, received: u64, is_silent: bool) -> Outcome {
-        let (line, me, held) = (self.line, self.me, &mut self.held);
-        let (care, watch) = (self.crashes.begin(entry), &self.crashes.watch);
-        let (mut woken_at, mut has_unsent) = (None::<Instant>, false);
-        line.tell(&News::Begins, &[]);
-        let outcome = self
-            .warm
-            .guest
-            .apply_with_care(entry, care, &mut |effect| match *effect {
-                Effect::Emit(ref output) => {
-                    watch.iter().for_each(|watch| watch.count_output());
-                    if let Some(held) = held {
-                        if held.push(entry.index, received, output) {
-                            line.tell(&News::Withheld, &[]);
-                        }
-                        return;
-                    }
-                    tell_output(line, output);
-                    let is_awaited = !is_silent || output.owner == Some(me);
-                    let is_due =
-                        entry.inputs.len() <= FEW_INPUTS || woken_at.is_none_or(|at| at.elapsed() >= BATCH_EVERY);
-                    has_unsent = is_awaited && !is_due;
-                    if is_awaited && is_due {
-                        line.flush();
-                        woken_at = Some(Instant::now());
-                    }
-                }
-                Effect::Moved { nic, flow, node } => {
-                    line.tell(&News::Moved { nic, flow, node }, &[]);
-                    if node == me {
-                        line.flush();
-                    }
-                }
-                Effect::Acknowledged { nic, flow, number } => line.tell(&News::Acknowledged { nic, flow, number }, &[]),
-                // The node knows it from the log, and acts when it hears that the entry begins.
-                Effect::Membership { .. } => line.flush(),
-            });
-        watch.iter().for_each(|watch| watch.end());
-        if has_unsent && (outcome.vote || self.warm.digests.are_waiting()) {
-            line.flush();
+    fn execute(&mut self, horizon: u8, entry: Option<&Entry>, (received, is_silent): (u64, bool)) -> Done {
+        let mut outlet = Outlet {
+            me: self.me,
+            line: self.line,
+            held: self.held.as_mut(),
+            index: self.warm.guest.applied().next(),
+            received,
+            is_silent,
+            has_unsent: false,
+            woken_at: None,
+        };
+        let done = outlet.run(&mut self.warm.guest, &mut self.crashes, horizon, entry);
+        if outlet.has_unsent && (done.outcome.vote || self.warm.digests.are_waiting()) {
+            self.line.flush();
         }
-        outcome
+        done
     }
 
     fn report_watchdog(&mut self, index: Index, now_ns: u64) {
@@ -346,9 +344,9 @@ impl Work<'_> {
     }
 
     /// Note what the next checkpoint shows to people.
-    fn record(&mut self, entry: &Entry, outcome: &Outcome) {
-        let (index, at) = (entry.index, entry.grant.until);
-        for input in &entry.inputs {
+    fn record(&mut self, index: Index, inputs: &[Input], outcome: &Outcome) {
+        let at = self.warm.guest.time();
+        for input in inputs {
             if let Payload::Frame { nic, bytes, .. } = &input.payload {
                 self.record.frame(index, at, true, (*nic, bytes));
             }
@@ -370,17 +368,6 @@ impl Work<'_> {
             self.line.tell(&News::Digest(digest), &[]);
         }
     }
-}
-
-fn tell_output(line: &Line, output: &Output) {
-    let news = News::Output {
-        nic: output.nic,
-        owner: output.owner,
-        flow: output.flow,
-        tcp: output.tcp,
-        by_guest: output.by_guest,
-    };
-    line.tell(&news, &output.bytes);
 }
 
 fn disk_status(disk: &Overlay) -> DiskStatus {

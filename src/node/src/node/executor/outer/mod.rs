@@ -19,6 +19,6 @@ mod usage;
 pub(in crate::node) use build::InExecutor;
 pub(in crate::node) use guest::{GuestProcess, Notice};
 pub(super) use orders::Orders;
-pub(super) use relay::{Handed, Relay};
+pub(super) use relay::{Handed, Job, Relay};
 pub(super) use standstill::Standstill;
 pub(super) use usage::Meter;

@@ -28,11 +28,17 @@ use crate::node::scheduling::Yields;
 use crate::screen::Seats;
 
 /// Each command whose order is on its way, and has news to come.
-pub(in crate::node::executor) type Handed = Sender<Command>;
+pub(in crate::node::executor) type Handed = Sender<Job>;
 
-/// The entry that the executor is applying.
+pub(in crate::node::executor) enum Job {
+    Command(Command),
+    Repeats { received: u64 },
+}
+
+/// What the executor is applying.
 struct Present {
-    entry: Arc<Entry>,
+    /// `None`: repeats of the last entry's grant.
+    entry: Option<Arc<Entry>>,
     received: u64,
     yielded: bool,
     is_switch: bool,
@@ -45,7 +51,7 @@ pub(in crate::node::executor) struct Relay {
     guest: GuestProcess,
     egress: Egress,
     seats: Seats,
-    handed: Receiver<Command>,
+    handed: Receiver<Job>,
     pub meter: Meter,
     pub yields: Yields,
     present: Option<Present>,
@@ -152,10 +158,10 @@ impl Relay {
             News::Frozen { outline, uploads } => self.begin_draft(*outline, uploads)?,
             News::Whole(outline, digest) => self.take_draft(*outline, digest)?,
             News::Flows(listed) => match self.handed.try_recv() {
-                Ok(Command::Flows { reply, .. }) => drop(reply.send(listed)),
+                Ok(Job::Command(Command::Flows { reply, .. })) => drop(reply.send(listed)),
                 _ => return Err(unasked()),
             },
-            News::Asked(is_possible) => self.await_digest(is_possible)?,
+            News::Asked { at, is_possible } => self.await_digest(at, is_possible)?,
             News::Digest(digest) => {
                 let index = self.guest.applied();
                 let due = self.digests.extract_if(.., |(at, _)| *at <= index);
@@ -170,20 +176,20 @@ impl Relay {
         Ok(())
     }
 
-    /// The journal gets an entry before anything leaves that follows from it.
     fn begin(&mut self) -> io::Result<()> {
-        let (None, Ok(Command::Apply { entry, received })) = (&self.present, self.handed.try_recv()) else {
-            return Err(unasked());
+        let (entry, received) = match (&self.present, self.handed.try_recv()) {
+            (None, Ok(Job::Command(Command::Apply { entry, received }))) => (Some(entry), received),
+            (None, Ok(Job::Repeats { received })) => (None, received),
+            _ => return Err(unasked()),
         };
-        self.guest.drafts.iter().for_each(|drafts| drafts.keeping.runs(&entry));
         self.egress.begin(received);
-        self.egress.follow(&entry, mono_ns());
-        let turns = self.guest.agreed.take_in(&entry);
-        for turn in &turns {
-            if let ClusterEvent::Membership { ready, leader } = turn {
-                self.egress.membership(ready, *leader, mono_ns());
+        let turns = match &entry {
+            Some(entry) => self.begin_entry(entry),
+            None => {
+                self.egress.announce(mono_ns());
+                Vec::new()
             }
-        }
+        };
         self.present = Some(Present {
             entry,
             received,
@@ -194,9 +200,25 @@ impl Relay {
         Ok(())
     }
 
+    /// The journal gets an entry before anything leaves that follows from it.
+    fn begin_entry(&mut self, entry: &Entry) -> Vec<ClusterEvent> {
+        self.guest.drafts.iter().for_each(|drafts| drafts.keeping.runs(entry));
+        self.egress.follow(entry, mono_ns());
+        let turns = self.guest.agreed.take_in(entry);
+        for turn in &turns {
+            if let ClusterEvent::Membership { ready, leader } = turn {
+                self.egress.membership(ready, *leader, mono_ns());
+            }
+        }
+        turns
+    }
+
     fn end(&mut self, ran: Ran) -> io::Result<Report> {
-        let present = self.present.take().ok_or_else(unasked)?;
-        self.meter.add(&present.entry, &ran);
+        let (present, index) = (self.present.take().ok_or_else(unasked)?, self.guest.applied());
+        match &present.entry {
+            Some(entry) => self.meter.add((index, &entry.inputs), &ran),
+            None => self.meter.add((index.next(), &[]), &ran),
+        }
         ran.drops.iter().for_each(|dropped| self.egress.dropped(dropped));
         self.ask_for_announcements();
         let mut views = Vec::new();
@@ -207,7 +229,7 @@ impl Relay {
         }
         Ok(Report {
             applied: Applied {
-                index: present.entry.index,
+                index,
                 activity: ran.activity,
                 gateway_pending: ran.gateway_pending,
                 executed: ran.executed,
@@ -265,13 +287,9 @@ impl Relay {
             .guest
             .agreed
             .draft(outline, self.guest.connection.news.take_tail())?;
-        let (drafts, present) = self
-            .guest
-            .drafts
-            .as_mut()
-            .zip(self.present.as_ref())
-            .ok_or_else(unasked)?;
-        drafts.begin(&present.entry, draft, uploads)
+        let entry = self.present.as_ref().and_then(|present| present.entry.as_ref());
+        let (drafts, entry) = self.guest.drafts.as_mut().zip(entry).ok_or_else(unasked)?;
+        drafts.begin(entry, draft, uploads)
     }
 
     fn take_draft(&mut self, outline: Outline, digest: [u8; 32]) -> io::Result<()> {
@@ -283,20 +301,22 @@ impl Relay {
         while self.guest.add_blocks(&mut draft)? {}
         match &mut self.present {
             Some(present) if self.guest.drafts.is_none() => present.draft = Some(Arc::new(draft)),
-            None if let Ok(Command::Evidence { reply }) = self.handed.try_recv() => drop(reply.send(Box::new(draft))),
+            None if let Ok(Job::Command(Command::Evidence { reply })) = self.handed.try_recv() => {
+                drop(reply.send(Box::new(draft)))
+            }
             _ => return Err(unasked()),
         }
         Ok(())
     }
 
-    fn await_digest(&mut self, is_possible: bool) -> io::Result<()> {
-        let Ok(Command::Digest { at, reply }) = self.handed.try_recv() else {
+    fn await_digest(&mut self, at: Index, is_possible: bool) -> io::Result<()> {
+        let Ok(Job::Command(Command::Digest { reply, .. })) = self.handed.try_recv() else {
             return Err(unasked());
         };
         let applied = self.guest.applied();
-        match at.unwrap_or(applied) {
+        match at {
             asked if is_possible => self.digests.push((asked, reply)),
-            asked if asked < applied => _ = reply.send(Err(DigestError::Passed { asked, applied })),
+            asked if asked <= applied => _ = reply.send(Err(DigestError::Passed { asked, applied })),
             _ => _ = reply.send(Err(DigestError::Busy)),
         }
         Ok(())

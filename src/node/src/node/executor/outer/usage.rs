@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use quorate_guest::state::{GuestView, Restart};
 use quorate_history::Event;
 use quorate_history::graphs::Usage;
-use quorate_protocol::log::{Entry, Index, Payload};
+use quorate_protocol::log::{Index, Input, Payload};
 
 use crate::admin::CONSOLE_PORT;
 use crate::node::crash::{CrashWatch, Sign};
@@ -62,9 +62,10 @@ impl Meter {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn add(&self, entry: &Entry, ran: &Ran) {
+    /// The guest `ran` the entry at `index` with these `inputs`, or repeats before it.
+    pub(super) fn add(&self, (index, inputs): (Index, &[Input]), ran: &Ran) {
         let (observed, mut measured) = (&ran.observed, self.get());
-        measured.note_events(entry.index, ran);
+        measured.note_events(index, ran);
         if let Some((view, ram_used_bytes)) = &observed.view {
             (measured.view, measured.ram_used_bytes) = (serde_json::from_str(view).ok(), *ram_used_bytes);
         }
@@ -72,9 +73,8 @@ impl Meter {
         let passed_us = observed
             .passed_us
             .min(quorate_protocol::log::Grant::PASSES_NS_MAX / 1000);
-        let ticks = entry
-            .grant
-            .ticks
+        let ticks = observed
+            .granted_ticks
             .saturating_mul(ran.cpus.map_or(1, |cpus| cpus.on.into()));
         let usage = &mut measured.usage;
         usage.passed_us += passed_us;
@@ -82,7 +82,7 @@ impl Meter {
         usage.read_bytes = usage.read_bytes.saturating_add(observed.read_bytes);
         usage.written_bytes = usage.written_bytes.saturating_add(observed.written_bytes);
         usage.sent_bytes = usage.sent_bytes.saturating_add(observed.sent_bytes);
-        for input in &entry.inputs {
+        for input in inputs {
             if let Payload::Frame { bytes, .. } = &input.payload {
                 usage.received_bytes += bytes.len() as u64;
             }

@@ -228,3 +228,13 @@ int direct_gen_code(TCGContext *s, TranslationBlock *tb)
     return bytes;
 }
 #endif
+
+UNICORN_EXPORT
+uint8_t uc_direct_level(void)
+{
+#ifdef UC_DIRECT
+    return !host_has_v2() ? 0 : host_has_v3() ? 3 : 2;
+#else
+    return 0;
+#endif
+}

@@ -42,6 +42,7 @@ mod naive;
 mod native;
 mod nic;
 mod noise;
+mod open_grants;
 mod page;
 mod pc;
 mod portable;
@@ -115,6 +116,7 @@ const GROUPS: &[(&str, Group)] = &[
     ("steady", steady::measure),
     ("scatter", steady::measure_scatter),
     ("quiet", wear::measure_beside_release),
+    ("open_grants", open_grants::measure),
     ("recorder", recorder::measure),
     ("wear", wear::measure),
     ("wear_key_value", wear::measure_key_value),

@@ -33,6 +33,7 @@ mod leaving;
 mod moving;
 mod networks;
 mod nics;
+mod open_grants;
 mod operator;
 mod paths;
 mod patroni;

@@ -337,7 +337,11 @@ fn the_shadow_of_an_earlier_shadow_run_does_not_take_over() {
     flip_bits(lab.shadow(2));
     let differs = || lab.prints(0, &["status"]).contains("node2: the first difference");
     lab.cluster.wait_for("the difference", TIMEOUT, differs).unwrap();
+    // A node that is stopped in the middle of a write would keep SQLite's lock from the others.
+    let database = rusqlite::Connection::open(lab.cluster.node_directory(0).with_file_name("log.sqlite")).unwrap();
+    database.execute_batch("BEGIN IMMEDIATE").unwrap();
     lab.cluster.pause(2);
+    drop(database);
     let is_unlisted = || {
         state(&lab, 0)
             .trial

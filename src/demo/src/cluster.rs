@@ -477,14 +477,13 @@ impl Cluster {
     /// # Errors
     /// A node does not answer.
     pub fn digests(&self, of: &[usize]) -> Result<Vec<(u64, String)>, ClusterError> {
-        /// Entries ahead: far enough that no node has passed it when the last one is asked.
-        const AHEAD: u64 = 20;
-        /// The same for a guest that has stopped: it gets an entry a second.
-        const AHEAD_STOPPED: u64 = 3;
-        let statuses: Vec<Status> = of.iter().filter_map(|&index| self.status(index)).collect();
-        let stopped = statuses.iter().all(|status| status.activity == "stopped");
-        let applied = statuses.iter().map(|status| status.applied).max();
-        let at = applied.unwrap_or_default() + if stopped { AHEAD_STOPPED } else { AHEAD };
+        // No node may have passed the entry when the last one is asked. A quiet guest gets only one or two entries a second.
+        self.digests_ahead(of, 2).or_else(|_| self.digests_ahead(of, 20))
+    }
+
+    fn digests_ahead(&self, of: &[usize], entries: u64) -> Result<Vec<(u64, String)>, ClusterError> {
+        let applied = of.iter().filter_map(|&index| Some(self.status(index)?.applied)).max();
+        let at = applied.unwrap_or_default() + entries;
         std::thread::scope(|scope| {
             let ask = |index| move || admin::client::digest(&self.admin_socket(index), Some(at));
             let asked: Vec<_> = of.iter().map(|&index| scope.spawn(ask(index))).collect();

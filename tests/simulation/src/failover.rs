@@ -28,6 +28,12 @@ fn the_machine_goes_on_from_what_a_failover_left() {
             let mut world = settled(seed);
             let what = format!("seed {seed}, {rows} rows");
             let sequencer = world.sequencer().expect("one sequences");
+            // A quiet guest's log is too short.
+            for _ in 0..rows {
+                world.input(sequencer);
+                run(&mut world, 10);
+            }
+            run(&mut world, seed % 2 * 700);
             match world.dice.between(0, 2) {
                 0 => {
                     world.crash(sequencer, false);

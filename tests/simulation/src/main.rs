@@ -28,6 +28,7 @@ mod health;
 mod invariants;
 mod lasting;
 mod lost;
+mod lulls;
 mod monitors;
 mod mutations;
 mod node_changes;
@@ -73,11 +74,11 @@ fn run_without(seed: u64, mutation: Mutation, transcript: bool, skip: &Skip) -> 
     if seed % 7 == 6 {
         world.load_ns_max = 2_000 * MS; // long enough for the store to remove the checkpoint meanwhile
     }
-    if seed >= apart::FIRST_SEED && (!quiet::is_quiet(seed) || seed.is_multiple_of(4)) {
+    if seed >= apart::FIRST_SEED && (!lulls::has_lulls(seed) || seed.is_multiple_of(4)) {
         apart::vary(&mut world, seed);
     }
-    let result = match quiet::is_quiet(seed) {
-        true => quiet::storm(&mut world, seed),
+    let result = match lulls::has_lulls(seed) {
+        true => lulls::storm(&mut world, seed),
         false => storm(&mut world, seed),
     };
     let result = result.and_then(|()| progress::recover(&mut world));

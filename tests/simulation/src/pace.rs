@@ -165,7 +165,7 @@ fn nodes_that_are_all_slow_stay_ready_and_one_that_is_slow_alone_does_not() {
 
 #[test]
 fn a_steady_guest_gets_about_one_grant_for_each_input_of_a_call_and_keeps_its_speed() {
-    let mut world = fast(6);
+    let mut world = fast(8);
     let sequencer = world.sequencer().expect("one sequences");
     granted(&mut world, 3, |world| (0..100).for_each(|_| _ = world.input(sequencer))); // work for ten seconds
     let committed = |world: &World| world.replica(sequencer).expect("it runs").committed().0;

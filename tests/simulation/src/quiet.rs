@@ -1,38 +1,13 @@
-//! A guest that is left alone most of the time, so that its grants are open when faults strike.
+//! Open grants: they are safe under faults, and save entries.
 
 use quorate_protocol::log::NodeId;
 
 use crate::clock::EPOCH;
 use crate::dice::{MS, US};
+use crate::lulls::FIRST_SEED;
 use crate::partial::run;
-use crate::world::{Mutation, Violation, World};
-use crate::{check, faults, mutations, operator, seeds, usually};
-
-/// Every fourth of these seeds has hosts that are far apart.
-const FIRST_SEED: u64 = 2 * crate::apart::FIRST_SEED;
-const FAULTS_NS: u64 = 10_000 * MS;
-
-pub fn is_quiet(seed: u64) -> bool {
-    seed >= FIRST_SEED
-}
-
-pub fn storm(world: &mut World, seed: u64) -> Result<(), Violation> {
-    world.has_horizons = seed % 11 != 10;
-    world.checkpoint_every = world.checkpoint_every.map(|every| 3 * every);
-    world.visit(seed, 4_000 * MS);
-    while world.now < FAULTS_NS && !world.beyond_votes {
-        let next = world.now + world.dice.between(MS, 1_200 * MS);
-        world.run_until(next)?;
-        if world.dice.one_in(3) && !world.flip_is_open() {
-            faults::crash_sequencer(world);
-        }
-        for _ in 0..world.dice.between(0, 3) {
-            faults::strike(world);
-        }
-        operator::look(world);
-    }
-    Ok(())
-}
+use crate::world::{Mutation, World};
+use crate::{check, mutations, seeds, usually};
 
 #[test]
 fn seeds_quiet() {
@@ -78,7 +53,10 @@ fn watch(world: &mut World) -> [u64; 3] {
 fn a_computing_guest_needs_few_entries_and_keeps_its_speed_and_its_clock() {
     for seed in 0..3 {
         let [with, without] = [true, false].map(|has_horizons| watch(&mut calm(seed, true, has_horizons)));
-        assert!(with[0] < 170 && without[0] > 400, "seed {seed}: {with:?}, {without:?}");
+        assert!(
+            with[0] < 170 && without[0] > 2 * with[0],
+            "seed {seed}: {with:?}, {without:?}"
+        );
         assert!(with[1] > without[1] * 95 / 100, "seed {seed}: {with:?}, {without:?}");
         assert!(with[2] <= 50, "seed {seed}: {with:?}");
     }

@@ -34,6 +34,8 @@ pub struct Record {
     serial: Vec<Serial>,
     serial_bytes: usize,
     frames: Vec<Frame>,
+    /// The buffers of frames that were not kept.
+    spare: Vec<Vec<u8>>,
 }
 
 impl Record {
@@ -62,11 +64,12 @@ impl Record {
     }
 
     /// A frame of network card `nic` crossed the edge in the entry at `index`.
-    pub fn frame(&mut self, index: Index, at: AgreedTime, received: bool, (nic, bytes): (u8, &[u8])) {
+    pub fn frame(&mut self, index: Index, at: AgreedTime, received: bool, (nic, frame): (u8, &[u8])) {
         if self.frames.len() >= 4 * FRAMES_MAX {
             self.shorten();
         }
-        let bytes = bytes.to_vec();
+        let mut bytes = self.spare.pop().unwrap_or_default();
+        frame.clone_into(&mut bytes);
         self.frames.push(Frame {
             index,
             at_ns: at.0,
@@ -79,12 +82,14 @@ impl Record {
     /// Keep the last frames each way only.
     fn shorten(&mut self) {
         let mut left = [FRAMES_MAX; 2];
-        let mut kept: Vec<Frame> = Vec::new();
+        let mut kept: Vec<Frame> = Vec::with_capacity(4 * FRAMES_MAX);
         for frame in self.frames.drain(..).rev() {
             let left = &mut left[usize::from(frame.received)];
             if *left > 0 {
                 *left -= 1;
                 kept.push(frame);
+            } else {
+                self.spare.push(frame.bytes);
             }
         }
         kept.reverse();

@@ -3,10 +3,10 @@
 use futures_util::future::try_join_all;
 use quorate_protocol::log::{APPENDS_MAX, Appended, Entry, Index, Log, LogError, Row};
 use quorate_protocol::replica::Start;
-use quorate_store::AnyLog;
+use quorate_store::checkpoints::description;
+use quorate_store::{AnyLog, Store};
 
 use super::{MoveError, Mover};
-use crate::checkpoint::{LoadError, load};
 use crate::state::Guest;
 
 /// Rows in one read.
@@ -27,12 +27,12 @@ pub(super) async fn start(mover: &Mover<'_>, checkpoint: Option<Index>) -> Resul
     let Some(index) = checkpoint else {
         return Ok(Some(Start::at(mover.genesis)));
     };
-    let description = match load::described(mover.source, index).await {
-        Ok((_, description)) => description,
-        Err(LoadError::Log(error)) => return Err(MoveError::Source(error)),
-        Err(_) => return Ok(None),
+    let Some(header) = mover.source.header(index).await.map_err(MoveError::Source)? else {
+        return Ok(None);
     };
-    let roll = Guest::cluster_state_in(&description).map_err(|error| damaged(index, &error))?;
+    let unreadable = |why: String| damaged(index, &format!("its checkpoint cannot be read: {why}"));
+    let description = description(&header).map_err(unreadable)?;
+    let roll = Guest::cluster_state_in(&description).map_err(|error| unreadable(error.to_string()))?;
     Ok(at(mover.source, index).await?.map(|end| Start { end, roll }))
 }
 

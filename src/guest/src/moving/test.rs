@@ -7,6 +7,8 @@ use quorate_store::{AGREED, Content, Header, Memory, Missing, Place, STORING, St
 
 use super::*;
 use crate::recovery::take_in as take;
+use crate::state::test::definition;
+use crate::state::{Guest, NetworkConfig};
 
 /// A machine whose sequencer is node 1.
 struct Machine {
@@ -39,6 +41,11 @@ impl Machine {
         };
         machine.take_over().await;
         machine
+    }
+
+    /// Its cluster state fits each of the entries, which have no inputs.
+    fn guest(&self) -> Guest {
+        Guest::new(&definition(), &[NetworkConfig::L2], None, &self.genesis).unwrap()
     }
 
     fn next(&self, term: Term) -> Entry {
@@ -75,7 +82,7 @@ impl Machine {
             uploader: NodeId(1),
             at_ns: 5,
             digest,
-            description: vec![1, 2, 3],
+            description: zstd::bulk::compress(&self.guest().describe(), 1).unwrap(),
             blocks: blocks.len() as u64,
             bytes: 0,
         };

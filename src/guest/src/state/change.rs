@@ -13,7 +13,7 @@ use quorate_protocol::log::EncodedDeviceConfig;
 use quorate_protocol::replica::cluster_state::ClusterEvent;
 use serde::{Deserialize, Serialize};
 
-use super::device_config::Extension;
+use super::extension::Extension;
 use super::network::Networks;
 use super::{DeviceConfig, DeviceConfigError, Guest, GuestError, NetworkConfig};
 

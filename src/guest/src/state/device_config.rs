@@ -9,15 +9,15 @@
 
 use std::fmt;
 
+use machine::Added;
 use machine::disk::Disk;
 use machine::whole::Definition;
-use machine::{Added, Revision};
 use quorate_protocol::log::{EncodedDeviceConfig, Entry};
 use serde::{Deserialize, Serialize};
 
 use super::NetworkConfig;
+use super::extension::Extension;
 use super::nic::{Nic, PortSince};
-use crate::settings::Supervision;
 
 /// The first byte of an encoded outline; postcard follows. Only the second format has [`NetworkConfig::Translated`]. The first one
 /// is written where that is enough, so that the program of the first release still reads it.
@@ -44,15 +44,6 @@ pub struct DeviceConfig {
     cd: Option<DiskConfig>,
     /// Serde leaves it out.
     pub(crate) extension: Extension,
-}
-
-/// What the first three formats have no place for.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Extension {
-    /// It comes first, for [`EncodedDeviceConfig::has_open_grants`].
-    has_open_grants: bool,
-    pub(crate) supervision: Supervision,
-    has_third_revision: bool,
 }
 
 /// The same as the log has it: a CD is the last disk, with a quota of zero. Only the third format has one.
@@ -208,56 +199,6 @@ impl DeviceConfig {
             }),
             extension: Extension::default(),
         }
-    }
-
-    pub(crate) fn with_supervision(mut self, supervision: Supervision) -> DeviceConfig {
-        self.extension.supervision = supervision;
-        self
-    }
-
-    pub(crate) fn with_extension(self, extension: Extension) -> DeviceConfig {
-        DeviceConfig { extension, ..self }
-    }
-
-    /// That of the guest's processor, if it is a PC.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn revision(&self) -> Revision {
-        match (self.extension.has_third_revision, self.has_ports()) {
-            (true, _) => Revision::Third,
-            (false, true) => Revision::Second,
-            (false, false) => Revision::First,
-        }
-    }
-
-    /// The same with open grants, and with the third revision if it `is_pc`: what `quorate guest apply` makes of a machine of 0.4.0.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn modernized(mut self, is_pc: bool) -> DeviceConfig {
-        self.extension.has_open_grants = true;
-        self.extension.has_third_revision |= is_pc;
-        self
-    }
-
-    /// The same with the grants and the revision of the guest that is `known`, or of a new one. A revision is never below `least`.
-    pub(crate) fn modernized_like(mut self, known: Option<&DeviceConfig>, least: Revision) -> DeviceConfig {
-        self.extension.has_open_grants = known.is_none_or(DeviceConfig::has_open_grants);
-        self.extension.has_third_revision = [Some(least), known.map(Self::revision)].contains(&Some(Revision::Third));
-        self
-    }
-
-    /// Whether time can pass without a commit.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn has_open_grants(&self) -> bool {
-        self.extension.has_open_grants
-    }
-
-    /// Whether it needs a program of release 0.5.0 or later.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn is_extended(&self) -> bool {
-        self.extension != Extension::default()
     }
 
     /// The first one of a log. `None`: the log was begun without, and its guest never changes.
@@ -486,16 +427,7 @@ impl DeviceConfig {
             let changed = old.keys().into_iter().zip(new.keys()).filter(|(old, new)| old != new);
             lines.extend(changed.map(|((key, old), (_, new))| format!("{part}: {key} from {old} to {new}")));
         }
-        if !self.extension.has_third_revision && next.extension.has_third_revision {
-            lines.push("processor: revision 3".to_owned());
-        }
-        if !self.has_open_grants() && next.has_open_grants() {
-            lines.push("log: open grants".to_owned());
-        }
-        if self.extension.supervision != next.extension.supervision {
-            let [old, new] = [self, next].map(|it| toml::Value::Table(it.extension.supervision.keys()));
-            lines.push(format!("supervision: from {old} to {new}"));
-        }
+        lines.extend(self.extension.changes_to(&next.extension));
         Ok(lines)
     }
 

@@ -14,6 +14,7 @@ mod change;
 mod device_config;
 mod digest;
 mod error;
+mod extension;
 mod inputs;
 mod network;
 mod network_config;
@@ -385,9 +386,14 @@ impl Guest {
             Effect::Moved { .. } | Effect::Acknowledged { .. } | Effect::Membership { .. } => None,
         });
         let printed = serial.iter().map(|out| (u64::from(out.port), &out.bytes));
+        let mut together = Vec::new();
         for (port, bytes) in emitted.chain(printed) {
             // BLAKE3 hashes its chunks side by side only if it gets them together.
-            self.outputs = blake3::hash(&[&self.outputs[..], &port.to_le_bytes(), bytes].concat()).into();
+            together.clear();
+            for part in [&self.outputs[..], &port.to_le_bytes(), bytes] {
+                together.extend_from_slice(part);
+            }
+            self.outputs = blake3::hash(&together).into();
         }
     }
 

@@ -23,7 +23,7 @@ use quorate_protocol::replica::cluster_state::ClusterState;
 use serde::{Deserialize, Serialize};
 
 use super::change::{Changes, DeviceConfigs, Fitted};
-use super::device_config::Extension;
+use super::extension::Extension;
 use super::network::{Networks, SavedNetwork};
 use super::people::People;
 use super::supervisor::Supervisor;

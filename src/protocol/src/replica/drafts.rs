@@ -11,7 +11,7 @@ use super::need::Occasion;
 use super::offers::Offers;
 use super::throttle::Throttle;
 use super::{Mono, Written, ns};
-use crate::log::{ActRef, Entry, Index, NodeId, Payload};
+use crate::log::{ActRef, AgreedTime, Entry, Index, NodeId, Payload};
 
 /// A checkpoint that is not stored after this much agreed time is given up. The next one gets twice as long, by another node: a
 /// first one of gigabytes takes minutes, and a node may not reach the tables.
@@ -28,6 +28,8 @@ const GETS_ON_NS: u64 = 20_000_000_000;
 pub(super) struct Drafts {
     /// How many there were since one was stored.
     unstored: u32,
+    /// Of the newest one.
+    requested_at: AgreedTime,
     /// From the newest stored one to the entry that says so, in agreed time.
     took_ns: u64,
     /// See [`Event::Part`](super::Event::Part).
@@ -52,10 +54,11 @@ pub(super) struct Drafts {
 }
 
 impl Drafts {
-    /// Of a node that starts after the entry at `start`.
-    pub fn new(start: Index) -> Drafts {
+    /// Of a node that starts after the entry at `start`, where the log has this `cluster_state`.
+    pub fn new(start: Index, cluster_state: &ClusterState) -> Drafts {
         Drafts {
             unstored: 0,
+            requested_at: cluster_state.requested().map(|it| it.at).unwrap_or_default(),
             took_ns: 0,
             is_parting: false,
             is_paused: false,
@@ -87,14 +90,14 @@ impl Drafts {
         }
     }
 
-    /// The log asks for another snapshot.
-    pub fn note_requested(&mut self) {
-        self.unstored += 1;
+    /// The log asks for another snapshot `at` this time.
+    pub fn note_requested(&mut self, at: AgreedTime) {
+        (self.unstored, self.requested_at) = (self.unstored + 1, at);
     }
 
-    /// The newest snapshot is stored, `took_ns` of agreed time after it was taken.
-    pub fn note_stored(&mut self, took_ns: u64) {
-        (self.unstored, self.took_ns) = (0, took_ns);
+    /// The newest snapshot is stored at this time. The same entry may ask for the next one.
+    pub fn note_stored(&mut self, now: AgreedTime) {
+        (self.unstored, self.took_ns) = (0, now.0.saturating_sub(self.requested_at.0));
         self.demand.iter_mut().for_each(Demand::note_stored);
     }
 

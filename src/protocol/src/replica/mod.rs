@@ -191,7 +191,7 @@ impl Replica {
             kept: Kept::default(),
             stored: Stored::default(),
             censorship: Censorship::default(),
-            drafts: Drafts::new(start.end.index),
+            drafts: Drafts::new(start.end.index, &start.roll),
             schedule: Schedule::new(),
             horizon_actions: None,
             settings,
@@ -459,10 +459,9 @@ impl Replica {
                 _ => {}
             }
             match (&turn, self.follower.cluster_state().requested()) {
-                (ClusterEvent::Snapshot(_), _) => self.drafts.note_requested(),
-                (ClusterEvent::Stored(index, uploader), Some(requested)) => {
-                    let took_ns = self.follower.end().grant.until.0.saturating_sub(requested.at.0);
-                    self.drafts.note_stored(took_ns);
+                (ClusterEvent::Snapshot(_), Some(requested)) => self.drafts.note_requested(requested.at),
+                (ClusterEvent::Stored(index, uploader), _) => {
+                    self.drafts.note_stored(self.follower.end().grant.until);
                     if *uploader == self.settings.me {
                         actions.push(Action::Stored(*index));
                     }

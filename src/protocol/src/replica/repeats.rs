@@ -1,4 +1,4 @@
-//! How a sequencer uses [open grants](super::cluster_state::OpenGrant): when a repeat can stand in for an entry, and which grants repeat well.
+//! How a sequencer uses open grants: when a repeat can stand in for an entry, and which grants repeat well.
 //!
 //! A repeat has a fixed duration, so the guest's clock keeps up with real time only while the guest keeps its speed. If it does not, an
 //! entry cuts the grant. Each new grant spreads the clock's error over its repeats.

@@ -70,6 +70,17 @@ impl Host {
         Story { last, offered: 0 }
     }
 
+    /// As release 0.4.0 does.
+    pub(super) fn begin_as_released(&self) -> Story {
+        let devices = self
+            .files
+            .device_config(&self.cluster, None)
+            .with_extension(Default::default());
+        let first = Entry::begin(self.begin().last.config.unwrap(), AgreedTime(0), 1);
+        let last = first.outlining(version(), devices.encode());
+        Story { last, offered: 0 }
+    }
+
     pub(super) fn guest(&self, genesis: &Entry) -> Guest {
         self.files.check(&self.cluster, genesis).unwrap();
         let definition = self.files.whole_definition(&self.cluster, genesis);
@@ -183,6 +194,7 @@ fn a_change_is_the_same_twice_and_after_every_cut() {
 fn a_machine_of_the_first_revision_takes_its_flows_into_the_second() {
     let host = Host::new(FIRST);
     let first = host.files.device_config(&host.cluster, None).in_first_revision();
+    let first = first.with_extension(Default::default());
     let digest = host.begin().last.config.unwrap();
     let genesis = Entry::begin(digest, AgreedTime(0), 1).outlining(version(), first.encode());
     let (mut whole, mut cut) = (host.guest(&genesis), host.guest(&genesis));
@@ -350,7 +362,7 @@ fn the_order_does_not_say_which_devices_are_added() {
 fn a_machine_gets_ports_only_by_a_cutover_and_keeps_its_filter() {
     let host = Host::new(FIRST);
     let new = host.files.device_config(&host.cluster, None);
-    let mut old = new.clone();
+    let mut old = new.clone().with_extension(Default::default());
     old.nics[0].port = None;
     let genesis = Entry::begin(host.begin().last.config.unwrap(), AgreedTime(0), 1).outlining(version(), old.encode());
     let (mut whole, mut cut) = (host.guest(&genesis), host.guest(&genesis));
@@ -407,7 +419,10 @@ fn a_pc_gets_the_second_revision_with_its_ports_and_then_the_third() {
             .replace("ram_mb = 32", "ram_mb = 64")
             .replace("kernel = \"kernel\"", "firmware = \"rom\""),
     );
-    let mut old = host.files.device_config(&host.cluster, None);
+    let mut old = host
+        .files
+        .device_config(&host.cluster, None)
+        .with_extension(Default::default());
     old.nics[0].port = None;
     assert_eq!(host.guest(&host.begin().last).machine().revision(), Second);
     let genesis = Entry::begin(host.begin().last.config.unwrap(), AgreedTime(0), 1).outlining(version(), old.encode());

@@ -27,6 +27,17 @@ impl Run {
     fn new(keys: &str) -> Run {
         let host = host(keys);
         let story = host.begin();
+        Run::of(host, story)
+    }
+
+    /// One that release 0.4.0 has begun.
+    fn released() -> Run {
+        let host = host("");
+        let story = host.begin_as_released();
+        Run::of(host, story)
+    }
+
+    fn of(host: Host, story: Story) -> Run {
         let (genesis, guests) = (story.last.clone(), [(); 2].map(|()| host.guest(&story.last)));
         let mut run = Run {
             host,
@@ -152,7 +163,7 @@ fn a_shutdown_that_an_outage_has_interrupted_ends_in_one_start() {
 
 #[test]
 fn a_wish_comes_through_the_log_and_its_cutover_is_no_outage() {
-    let mut run = Run::new("");
+    let mut run = Run::released();
     run.wait_s(600).give([typed("x")]);
     assert_eq!(run.guests[0].describe()[4], 6, "release 0.4.0 reads its checkpoints");
     run.change("on_power_off = 'start-after-outage'");

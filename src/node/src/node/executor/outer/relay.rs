@@ -55,6 +55,8 @@ pub(in crate::node::executor) struct Relay {
     pub meter: Meter,
     pub yields: Yields,
     present: Option<Present>,
+    /// One buffer serves all outputs.
+    output_bytes: Vec<u8>,
     views: BTreeMap<u8, nat::View>,
     /// The last one of each seat, also if its viewers have left since.
     pictures: BTreeMap<u8, Picture>,
@@ -95,6 +97,7 @@ impl Relay {
             meter: Meter::default(),
             yields: Yields::default(),
             present: None,
+            output_bytes: Vec::new(),
             views: BTreeMap::new(),
             pictures: BTreeMap::new(),
             digests: Vec::new(),
@@ -130,15 +133,17 @@ impl Relay {
                 tcp,
                 by_guest,
             } => {
+                self.guest.connection.news.tail().clone_into(&mut self.output_bytes);
                 let output = Output {
                     nic,
-                    bytes: self.guest.connection.news.tail().to_vec(),
+                    bytes: std::mem::take(&mut self.output_bytes),
                     owner,
                     flow,
                     tcp,
                     by_guest,
                 };
                 self.egress.emit(&output, mono_ns());
+                self.output_bytes = output.bytes;
             }
             News::Moved { nic, flow, node } => self.egress.inherit(nic, flow, node, mono_ns()),
             News::Acknowledged { nic, flow, number } => self.egress.acknowledged(nic, flow, number),

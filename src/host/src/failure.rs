@@ -154,7 +154,7 @@ impl From<LogError> for Failure {
             ),
             LogError::Unavailable(_) => (
                 Exit::Database,
-                "check that the database is running and reachable from this host",
+                "with the built-in store, run `quorate check`; otherwise check that the database is running and reachable from this host",
             ),
             LogError::Schema(_) => (
                 Exit::Config,

@@ -1,0 +1,182 @@
+//! The commands that ask a running node through its socket.
+
+use std::fs;
+use std::io::Write;
+use std::process::{Command, Stdio};
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate::admin::{AdminBackend, AdminServer, Authority, DigestAt, Feed, Readmitted, Refusal, Status};
+use quorate::log::{Index, Order, Payload};
+
+use crate::{fails, prints};
+
+/// A node that echoes what is typed, in capitals.
+struct Fake {
+    console: Feed,
+    capture: Feed,
+}
+
+impl AdminBackend for Fake {
+    async fn status(&self) -> Result<Status, Refusal> {
+        Ok(serde_json::from_str(STATUS).expect("a status"))
+    }
+
+    async fn digest(&self, at: Option<Index>) -> Result<DigestAt, Refusal> {
+        match at {
+            None => Ok(DigestAt {
+                index: 8,
+                digest: "ab".repeat(32),
+            }),
+            Some(_) => Err(Refusal("not known".to_owned())),
+        }
+    }
+
+    async fn operators(&self) -> Result<Authority, Refusal> {
+        let (operators, anchor) = (Vec::new(), None);
+        Ok(Authority {
+            operators,
+            anchor,
+            web: None,
+        })
+    }
+
+    async fn offer(&self, payload: Payload) -> Result<(), Refusal> {
+        if let Payload::Serial { bytes, .. } = payload {
+            self.console.publish(bytes.to_ascii_uppercase());
+        }
+        Ok(())
+    }
+
+    async fn drain(&self, back_after: Option<Duration>, force: bool) -> Result<(), Refusal> {
+        match (back_after, force) {
+            (None, false) => Err(Refusal("no other node serves".to_owned())),
+            _ => Ok(()),
+        }
+    }
+
+    async fn undrain(&self) -> Result<(), Refusal> {
+        Ok(())
+    }
+
+    async fn readmit(&self, node: String, _: Option<Box<Order>>) -> Result<Readmitted, Refusal> {
+        Ok(Readmitted {
+            node,
+            index: 9,
+            term: 2,
+        })
+    }
+
+    fn console(&self) -> &Feed {
+        &self.console
+    }
+
+    fn capture(&self) -> &Feed {
+        &self.capture
+    }
+}
+
+const STATUS: &str = r#"{"machine":"door","node":"a","version":"1",
+"upgrade":{"version":"1","process":"running","pid":7,"trial":null},"uptime_ms":1,"started_after":1,"role":"sequencer","sequencer":"a",
+"term":2,"readiness":"catching-up","service":"in","committed":9,"applied":8,"agreed_time_ns":5,"lag_ms":3,"activity":"busy","crash":null,
+"pending_inputs":0,"append_p50_us":700,"append_p99_us":900,"append_depth":16,"write_us":20400,"longest_entry_us":21000,"captures":{"pause_p50_us":0,"pause_max_us":0,"stored":0,"stored_blocks":0,"stored_ms":0},"statements":10,"inputs":3,"log_bytes":70,"executed":1000000,
+"edge":{"frames_in":1,"frames_out":2,"repeated":0,"left_to_others":4,"withheld":0,"dropped":{"malformed":3}},
+"peers":[{"node":"b","link_up":false,"readiness":null,"applied":null,"known":null,"write_us":null,
+"traffic":{"round_trip_us":null,"bytes_out":0,"bytes_in":0,"bytes_out_per_s":0,"bytes_in_per_s":0}}],
+"operators":[],"disks":[],"ignored":0,"links":{"messages_out":0,"messages_in":0,"links_up":0,"links_silent":0,"links_overflowed":0,"links_garbled":0,
+"links_replaced":0,"connections_refused":0,"handshakes_failed":0,"handshakes_timed_out":0,"nodes_refused":0,
+"messages_too_long":0,"datagrams_refused":0},"nodes":[
+{"node":"a","state":"catching-up","role":"sequencer","applied":8,"lag_entries":1,"lag_ms":3,
+"digest":{"verdict":"agrees","index":7},"carrier":false,"heartbeat_age_ms":20,"heard_age_ms":null,"version":"1"},
+{"node":"b","state":"lost-link","role":null,"applied":5,"lag_entries":4,"lag_ms":null,"digest":{"verdict":"none"},
+"carrier":null,"heartbeat_age_ms":900,"heard_age_ms":1200,"version":"1"},
+{"node":"c","state":"evicted","role":null,"applied":5,"lag_entries":4,"lag_ms":null,"digest":{"verdict":"differs","index":4},
+"carrier":null,"heartbeat_age_ms":90000,"heard_age_ms":null,"version":"1"}],
+"checkpoint":{"index":6,"age_ms":4500},"checkpoints":null,"behind":null,"copy_fault":null,
+"evicted":[{"node":"c","index":4}],"split":null,"stopped":null,"digest":null,"store":"sqlite:x","store_available":true}"#;
+
+#[test]
+fn a_running_node_is_asked_through_its_socket() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let path = folder.path().join("a.sock");
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(1)
+        .enable_all()
+        .build()
+        .expect("a runtime");
+    let fake = Arc::new(Fake {
+        console: Feed::console(),
+        capture: Feed::new(&b"header"[..], 0),
+    });
+    fake.console.publish(&b"boot\n"[..]);
+    let server = runtime.block_on(async { AdminServer::bind(&path) }).expect("free");
+    runtime.spawn(server.serve(fake, std::future::pending()));
+
+    let run = |command: &[&str]| prints(folder.path(), &[command, &["--socket", "a.sock"]].concat());
+    let mut json: serde_json::Value = serde_json::from_str(&run(&["status", "--json"])).expect("JSON");
+    let tolerance = json.as_object_mut().and_then(|keys| keys.remove("tolerance"));
+    assert_eq!(tolerance.expect("a verdict")["spare_hosts"], -1, "no node is ready");
+    assert_eq!(json, serde_json::from_str::<serde_json::Value>(STATUS).expect("JSON"));
+    let table = run(&["status"]).split_whitespace().collect::<Vec<_>>().join(" ");
+    for word in [
+        "role sequencer in term 2 (sequencer: a)",
+        "readiness not ready, because it is catching up",
+        "3 malformed",
+        "up to 16 at once",
+        "writes in 20.4 ms",
+        "b: link down",
+        "6, 4 s old",
+        "c: its state diverged at entry 4",
+        "agrees at 7",
+        "lost (link)",
+        "900 ms ago",
+    ] {
+        assert!(table.contains(word), "{table} holds {word:?}");
+    }
+    let above_rows = &table[..table.find(" machine ").unwrap()];
+    assert!(above_rows.contains("no node is ready"), "no outage at the top: {table}");
+    assert_eq!(run(&["digest"]), format!("8 {}\n", "ab".repeat(32)));
+    fails(
+        folder.path(),
+        &["digest", "--at", "3", "--socket", "a.sock"],
+        75,
+        &["not known"],
+    );
+    assert_eq!(run(&["reset"]) + &run(&["guest", "shutdown"]), "");
+    assert!(!table.contains('\u{1b}'), "no colour where there is no terminal");
+    assert_eq!(run(&["node", "list"]).lines().count(), 4);
+    let listed: serde_json::Value = serde_json::from_str(&run(&["node", "list", "--json"])).expect("JSON");
+    assert_eq!(listed, json["nodes"]);
+    assert_eq!(
+        run(&["node", "readmit", "c"]),
+        "c is readmitted by entry 9 of term 2; start it again\n"
+    );
+    for (name, code, word) in [
+        ("z", 64, "use one of a, b, c"),
+        ("b", 65, "b is not evicted: lost (link)"),
+    ] {
+        fails(
+            folder.path(),
+            &["node", "readmit", name, "--socket", "a.sock"],
+            code,
+            &[word],
+        );
+    }
+    assert_eq!(run(&["capture", "--duration", "0.1", "-"]), "header");
+    run(&["capture", "--duration", "0.1", "x.pcapng"]);
+    assert_eq!(fs::read(folder.path().join("x.pcapng")).expect("written"), b"header");
+
+    let mut console = Command::new(env!("CARGO_BIN_EXE_quorate"))
+        .args(["console", "--socket", "a.sock", "--timeout", "0.3"])
+        .current_dir(folder.path())
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()
+        .expect("the program starts");
+    console.stdin.take().expect("piped").write_all(b"help\n").expect("read");
+    let output = console.wait_with_output().expect("it ends after its timeout");
+    assert_eq!(
+        (output.status.code(), output.stdout),
+        (Some(0), b"boot\nHELP\n".to_vec())
+    );
+}

@@ -140,6 +140,8 @@ fn the_table_says_who_is_lost_on_sqlite() {
     wait_lost(&lab, by, victim, NodeState::Lost, since);
     let text = lab.prints(victim, &["status", "--from-database"]);
     assert!(text.contains("lost (database)"), "{text}");
+    let explained = format!("Node node{victim} writes no heartbeat: the node is stopped, or");
+    assert!(text.contains(&explained), "{text}");
     lab.cluster.start_node(victim).unwrap();
     wait_all_well(&lab);
 }

@@ -145,11 +145,25 @@ fn having<'a>(machines: &'a [Machine], name: Option<&Text>) -> Vec<&'a Machine> 
 }
 
 fn add(site: &Site, name: &Text, target: &Target) -> Result<(), Failure> {
-    let done = format!(
+    let before: State = ask(site, &Request::State, ANSWER_WITHIN)?;
+    let replaced = before.targets.get(name).map(|it| &it.destination);
+    let done = added(name, target, replaced);
+    change(site, vec![Change::Add(name.clone(), target.clone())], &done)
+}
+
+/// `replaced`: the destination that the target with this `name` had before.
+fn added(name: &Text, target: &Target, replaced: Option<&Text>) -> String {
+    let mut lines = Vec::new();
+    lines.extend(replaced.map(|former| format!("the former target {name} is replaced; its destination was: {former}")));
+    if let Target::Mail { to, .. } = target {
+        let users = to.iter().filter(|address| !address.contains('@'));
+        lines.extend(users.map(|user| format!("the address {user} has no @, so it names a local user on each host")));
+    }
+    lines.push(format!(
         "target {name} is set up: {}; try it with `quorate notify test {name}`",
         delivery::destination(target)
-    );
-    change(site, vec![Change::Add(name.clone(), target.clone())], &done)
+    ));
+    lines.join("\n")
 }
 
 pub(super) fn notify(command: NotifyCommand, site: &Site) -> Result<(), Failure> {
@@ -253,17 +267,19 @@ fn list(state: &State, json: bool) -> Result<(), Failure> {
         0 => "There is no target; `quorate notify add` sets one up.".to_owned(),
         _ => table(["TARGET", "DESTINATION", "FAULT ON THIS HOST"], rows),
     };
-    let overdue = match backup_within_ms {
-        None => "The age limit for backups follows from the intervals between the recent backups".to_owned(),
-        Some(0) => "Backups have no age limit".to_owned(),
-        Some(ms) => format!("The age limit for backups is {}", span(*ms)),
+    print(format!("{targets}\n{}", limits(*grace_ms, *backup_within_ms)).as_bytes())
+}
+
+fn limits(grace_ms: u64, backup_within_ms: Option<u64>) -> String {
+    let backups = match backup_within_ms {
+        None => "You are notified when a backup is late, judged by the intervals between your last backups".to_owned(),
+        Some(0) => "You are not notified when a backup is late".to_owned(),
+        Some(ms) => format!("You are notified when the newest backup is older than {}", span(ms)),
     };
-    print(
-        format!(
-            "{targets}\nPlanned work has a grace period of {}. {overdue}.\n",
-            span(*grace_ms)
-        )
-        .as_bytes(),
+    format!(
+        "You are notified when planned work, such as a host's reboot, takes longer than {}.\n{backups}.\n\
+         To change these limits, run `quorate notify set` with --grace or --backup-within.\n",
+        span(grace_ms)
     )
 }
 
@@ -299,5 +315,41 @@ fn verdict(trials: &[Trial]) -> Result<(), Failure> {
             format!("{count} of {} tests were not sent", trials.len()),
             "each host must be able to send, because any may be the last one",
         )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn mail(address: &str) -> Target {
+        let (to, from) = (vec![address.to_owned()], None);
+        Target::Mail { to, from }
+    }
+
+    #[test]
+    fn add_names_a_replaced_target_and_a_local_user() {
+        let (name, former) = (Text::from("ops"), Text::from("mail to old@example.org"));
+        let set_up = "target ops is set up: mail to ops@example.org; try it with `quorate notify test ops`";
+        assert_eq!(added(&name, &mail("ops@example.org"), None), set_up);
+        assert_eq!(
+            added(&name, &mail("ops@example.org"), Some(&former)),
+            format!("the former target ops is replaced; its destination was: mail to old@example.org\n{set_up}")
+        );
+        let local = added(&name, &mail("ops.example.org"), None);
+        assert!(local.starts_with("the address ops.example.org has no @"), "{local}");
+    }
+
+    #[test]
+    fn each_limit_says_when_a_notification_comes() {
+        for (backup_within_ms, sentence) in [
+            (None, "judged by the intervals between your last backups."),
+            (Some(0), "You are not notified when a backup is late."),
+            (Some(7_200_000), "the newest backup is older than 2 hours."),
+        ] {
+            let text = limits(600_000, backup_within_ms);
+            assert!(text.contains("takes longer than 10 minutes."), "{text}");
+            assert!(text.contains(sentence), "{text}");
+        }
     }
 }

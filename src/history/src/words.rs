@@ -154,7 +154,10 @@ impl Event {
             ),
             Event::NodeDown { .. } => (spare(), read("quorate")),
             Event::MemberDown { .. } => (spare(), read("quorate-store")),
-            Event::RecorderDown => (format!("Host {host} cannot notify you of faults."), read("quorate-recorder")),
+            Event::RecorderDown => (
+                format!("Host {host} cannot notify you of faults."),
+                read("quorate-recorder"),
+            ),
             Event::Drained => (
                 spare(),
                 format!("Run `quorate node undrain` on {host} when your work is done."),
@@ -171,8 +174,9 @@ impl Event {
             ),
             Event::QuorumLost { .. } => (
                 "Unless the other hosts still reach each other, the guest is paused.".into(),
-                "Check the switch, and start the other hosts. If those hosts are permanently lost, see /usr/share/doc/quorate/how-to/recovery.md."
-                    .into(),
+                format!(
+                    "Check the switch, start the other hosts, and run `quorate check` on {host}. If the other hosts are permanently lost, see /usr/share/doc/quorate/how-to/recovery.md."
+                ),
             ),
             Event::Paused { .. } => (
                 "Clients get no answer.".into(),

@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use quorate_guest::settings::Config;
 use quorate_manage::heartbeats;
 use quorate_manage::waiting::runtime;
+use quorate_node::admin::NodeState;
 
 use super::{StatusArgs, show_checkpoint, show_evicted, show_nodes, show_split};
 use crate::Failure;
@@ -35,5 +36,14 @@ pub(super) fn from_database(
     if let Some(index) = status.split {
         let _ = writeln!(text, "split {}", show_split(index));
     }
-    print(format!("{text}\n{}", show_nodes(&status.nodes)).as_bytes())
+    let _ = write!(text, "\n{}", show_nodes(&status.nodes));
+    // Without the links, a stopped node looks like one that has lost only the database.
+    for silent in status.nodes.iter().filter(|it| it.state == NodeState::LostDatabase) {
+        let _ = writeln!(
+            text,
+            "Node {0} writes no heartbeat: the node is stopped, or cannot reach the database. Run `quorate check` on {0}.",
+            silent.node
+        );
+    }
+    print(text.as_bytes())
 }

@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use harness::lab::guests::{built_with, in_default_guest};
 use harness::lab::{LATEST_RELEASE, Lab, Setup, StoreKind};
 
+use crate::Figures;
 use crate::default_installation::{Booted, finish, start};
 use crate::native::{Programs, geometric_mean};
 use crate::spent::Spent;
-use crate::turns::{Turn, in_turns};
-use crate::{Figures, median};
+use crate::turns::{Turn, in_turns, median_ratio};
 
 const ROUNDS: usize = 5;
 
@@ -38,7 +38,7 @@ pub fn seconds(lab: &Lab, programs: &Programs, (turn, rounds): (&Turn, usize)) -
 pub fn ratios(figures: &mut Figures, group: &str, programs: &Programs, [own, other]: [Seconds; 2]) -> Vec<f64> {
     let ratio = |(name, (own, other)): (&str, (Vec<f64>, Vec<f64>))| {
         println!("  {name}, seconds of both sides: {own:.2?}, {other:.2?}");
-        let ratio = median(own.iter().zip(other).map(|(own, other)| own / other).collect());
+        let ratio = median_ratio(&own, &other);
         figures.add(&format!("{group}_ratio_{name}"), ratio);
         ratio
     };

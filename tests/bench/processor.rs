@@ -14,7 +14,7 @@ use quorate::demo::topology::{Topology, isolate};
 
 use crate::noise::process_s;
 use crate::qemu::{ARM64, Model, PC, Qemu};
-use crate::turns::{Turn, in_turns};
+use crate::turns::{Turn, in_turns, median_ratio};
 use crate::{Figures, apart, latest, median, setups};
 
 /// The work of `quorate-bench` (tests/guests/debian/programs).
@@ -71,10 +71,10 @@ pub fn measure(figures: &mut Figures) {
 
 /// For each work, the median of the rounds' ratios.
 fn ratios(ours: &Spent, peer: &Spent) -> impl Iterator<Item = (&'static str, f64)> {
-    WORKS.into_iter().enumerate().map(move |(index, work)| {
-        let pairs = ours.works[index].iter().zip(&peer.works[index]);
-        (work, median(pairs.map(|(ours, peer)| ours / peer).collect()))
-    })
+    let pairs = ours.works.iter().zip(&peer.works);
+    WORKS
+        .into_iter()
+        .zip(pairs.map(|(ours, peer)| median_ratio(ours, peer)))
 }
 
 /// A node's boot over QEMU's: the median of the rounds' ratios.

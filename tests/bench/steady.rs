@@ -20,7 +20,7 @@ use quorate::log::AgreedTime;
 use crate::default_installation::{Booted, finish};
 use crate::shell::Shell;
 use crate::sizes::{both, write_command};
-use crate::turns::{Turn, in_turns};
+use crate::turns::{Turn, in_turns, median_ratio};
 use crate::{Figures, apart, latest, median};
 
 const ROUNDS: usize = 3;
@@ -146,10 +146,7 @@ pub fn measure_scatter(figures: &mut Figures) {
         "  seconds of this build, the latest release and the machine alone: {own:.1?}, {released:.1?}, {by_itself:.1?}"
     );
     for (key, other) in [("scatter_s_over_release", released), ("scatter_over_alone", by_itself)] {
-        figures.add(
-            key,
-            median(own.iter().zip(other).map(|(own, other)| own / other).collect()),
-        );
+        figures.add(key, median_ratio(&own, &other));
     }
     figures.add("scatter_s", median(own));
     figures.add("rounds_scatter", ROUNDS as f64);

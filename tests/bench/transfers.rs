@@ -12,7 +12,7 @@ use rand::Rng;
 
 use crate::services::{GUEST, beside_qemu};
 use crate::throughput::{BYTES, CUBIC, SINKS, at, listen, push, start};
-use crate::turns::{Turn, in_turns};
+use crate::turns::{Turn, in_turns, median_ratio};
 use crate::{Figures, median, setups};
 
 const ROUNDS: u16 = 5;
@@ -34,9 +34,8 @@ pub fn measure_one_node(figures: &mut Figures) {
         uploads_mb_s(EXTERNAL, turn)
     };
     let [node, qemu] = in_turns([&on_node, &|turn| beside_qemu(|| uploads_mb_s(GUEST, turn))]);
-    let ratios = node.iter().zip(&qemu).map(|(node, qemu)| node / qemu);
     figures.add("rounds_one_node", ROUNDS.into());
-    figures.add("one_node_in_over_qemu", median(ratios.collect()));
+    figures.add("one_node_in_over_qemu", median_ratio(&node, &qemu));
     figures.add("one_node_in_mb_s", median(node));
     figures.add("one_node_in_qemu_mb_s", median(qemu));
 }

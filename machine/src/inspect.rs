@@ -66,16 +66,15 @@ impl Machine {
         devices.any(|device| matches!(device.kind, Kind::Cmos | Kind::Pl031))
     }
 
-    /// Whether any processor is in ring 3, or at EL0.
+    /// Whether any processor is in ring 3, or at EL0. A node asks after each entry.
     #[doc(hidden)]
     pub fn runs_user_code(&self) -> bool {
-        self.all_registers()
-            .iter()
-            .any(|(name, value)| match name.rsplit('.').next() {
-                Some("CS") => value & 3 == 3,
-                Some("PSTATE") => value & 0xc == 0,
-                _ => false,
-            })
+        match &self.cpu {
+            Processor::CortexA53(cpu) => cpu.is_in_user_mode(),
+            Processor::X86_64(cpu) => cpu.is_in_user_mode(),
+            Processor::Several(all) => all.group.all().any(|cpu| cpu.is_in_user_mode()),
+            Processor::CortexM0(_) | Processor::Strict(_) => false,
+        }
     }
 
     /// How many processors there are; `None`: always one.

@@ -54,6 +54,15 @@ fn session(definition: &Definition, host: Host) -> Run<'_> {
     });
     assert!(run.machine.devices() == before);
 
+    run.entry(vec![typed("for i in $(seq 50000); do :; done; echo spun $?.\n")]);
+    let mut has_run_user_code = false;
+    while !run.text.contains("spun 0.") {
+        assert!(run.history.len() < 3000, "{}", run.text);
+        run.entry(vec![]);
+        has_run_user_code |= run.machine.runs_user_code();
+    }
+    assert!(has_run_user_code);
+
     let load = "cd /modules/watchdog; gunzip *; for m in *; do insmod $m heartbeat=2; done";
     let feed = "for i in 1 2 3 4; do echo; sleep 1; done >/dev/watchdog";
     run.until(
@@ -62,6 +71,7 @@ fn session(definition: &Definition, host: Host) -> Run<'_> {
     );
     let crashed = run.machine.time();
     assert_eq!(run.machine.counters().resets, 0);
+    assert!(!run.machine.runs_user_code());
     run.until(vec![], "SeaBIOS");
     assert_eq!((run.machine.time().0 - crashed.0) / 1_000_000_000, 2);
     run

@@ -67,6 +67,10 @@ impl DeviceConfigs {
         self.present.changes_to(next).is_err() && self.present.kept_in(next).is_ok()
     }
 
+    fn is_rebuild_due(&self) -> bool {
+        self.due.as_ref().is_some_and(|due| self.is_rebuild(due))
+    }
+
     pub(super) fn present(&self) -> &DeviceConfig {
         &self.present
     }
@@ -214,6 +218,15 @@ impl Guest {
         self.agrees_to_proposal()
     }
 
+    /// Whether the next entry makes the machine anew. Only then does [`Guest::resupply`] read a definition's `boot`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_rebuild_due(&self) -> bool {
+        self.changes
+            .as_ref()
+            .is_some_and(|it| it.device_configs.is_rebuild_due())
+    }
+
     /// Checks that this host has what the guest needs for the next entry. Only a switch changes that.
     ///
     /// # Errors
@@ -246,7 +259,7 @@ impl Guest {
         let wanted = device_configs.due.as_ref().unwrap_or(&device_configs.present);
         let fitted = Fitted::new(definition, networks, Some(DeviceConfigs::first(wanted.clone())))?;
         *supply = fitted.changes.expect("it was given a device configuration").supply;
-        if device_configs.is_rebuild(wanted) {
+        if device_configs.is_rebuild_due() {
             Networks::new(&fitted.networks)?;
             // The first digest reads all memory: now, not while a client waits.
             supply

@@ -102,6 +102,7 @@ pub(super) struct Facts {
     pub device_config: Option<EncodedDeviceConfig>,
     pub other_settings: Option<EncodedDeviceConfig>,
     pub is_supplied: bool,
+    pub is_rebuild_due: bool,
     pub views: Vec<(u8, ViewChange)>,
     pub vlans: Vec<(u8, BTreeSet<u16>)>,
 }

@@ -6,14 +6,16 @@ use machine::disk::{Disk, Image, Slots};
 use machine::whole::Definition;
 use machine::{Added, AgreedTime, BoardOptions, Boot, DefinitionError, Pc, StateError, Version3};
 use quorate_guest::state::{GuestError, NetworkConfig};
-use serde::{Deserialize, Serialize};
+use quorate_protocol::log::octets;
+use serde::{Deserialize, Deserializer, Serialize};
 
 /// A [`Definition`] whose images stay with the node, and the networks.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Supply {
     board: String,
     version_3: Option<Version3>,
-    boot: Boot,
+    #[serde(with = "BootAsBytes")]
+    pub boot: Boot,
     ram_bytes: u64,
     macs: Vec<[u8; 6]>,
     disks: Vec<Medium>,
@@ -24,6 +26,30 @@ pub(super) struct Supply {
     /// With the two fields that its own serialization skips.
     options: (BoardOptions, [Option<u8>; 4], Option<Pc>),
     networks: Vec<NetworkConfig>,
+}
+
+/// [`Boot`]'s own serialization takes a call for each byte.
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "Boot")]
+enum BootAsBytes {
+    Firmware(#[serde(with = "octets")] Vec<u8>),
+    Linux {
+        #[serde(serialize_with = "octets::serialize", deserialize_with = "shared_octets")]
+        kernel: Arc<Vec<u8>>,
+        #[serde(with = "octets")]
+        initramfs: Vec<u8>,
+        command_line: String,
+    },
+    Bios {
+        #[serde(with = "octets")]
+        firmware: Vec<u8>,
+        #[serde(with = "octets")]
+        vga_bios: Vec<u8>,
+    },
+}
+
+fn shared_octets<'de, D: Deserializer<'de>>(from: D) -> Result<Arc<Vec<u8>>, D::Error> {
+    octets::deserialize(from).map(Arc::new)
 }
 
 #[derive(Serialize, Deserialize)]

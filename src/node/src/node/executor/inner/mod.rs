@@ -172,6 +172,7 @@ fn facts(guest: &Guest) -> Facts {
         device_config: guest.device_config().map(DeviceConfig::encode),
         other_settings: guest.other_settings().map(DeviceConfig::encode),
         is_supplied: guest.check_supply().is_ok(),
+        is_rebuild_due: guest.is_rebuild_due(),
         views: views.map(|(nic, view)| (nic, view.change_since(None))).collect(),
         vlans: guest.vlans().map(|(nic, vlans)| (nic, vlans.clone())).collect(),
     }

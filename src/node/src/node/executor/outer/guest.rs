@@ -5,6 +5,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use machine::Boot;
 use machine::whole::Definition;
 use quorate_guest::checkpoint::{Built, Draft};
 use quorate_guest::copy::lending::Lending;
@@ -100,6 +101,7 @@ struct Known {
     device_config: Option<DeviceConfig>,
     other_settings: Option<DeviceConfig>,
     is_supplied: bool,
+    is_rebuild_due: bool,
     views: Vec<(u8, nat::View)>,
     vlans: Vec<(u8, BTreeSet<u16>)>,
 }
@@ -204,10 +206,19 @@ impl GuestProcess {
         definition: &Definition,
         networks: &[NetworkConfig],
     ) -> Result<(), GuestError> {
-        let supply = Box::new(self.files.supply(definition, networks));
-        self.call::<Result<(), Refusal>>(&Call::Resupply(supply))?;
+        let call = self.resupply_call(definition, networks);
+        self.call::<Result<(), Refusal>>(&call)?;
         self.ask_for_facts();
         Ok(())
+    }
+
+    /// Clients wait during this call. So it has the tens of megabytes of a kernel only for a rebuild, when the guest is off.
+    pub(super) fn resupply_call(&mut self, definition: &Definition, networks: &[NetworkConfig]) -> Call {
+        let mut supply = self.files.supply(definition, networks);
+        if !self.known.is_rebuild_due {
+            supply.boot = Boot::Firmware(Vec::new());
+        }
+        Call::Resupply(Box::new(supply))
     }
 
     /// The next draft cannot build on the newest checkpoint, and has to bring everything.
@@ -290,6 +301,7 @@ impl GuestProcess {
             device_config: self.or_lost(decode(facts.device_config)),
             other_settings: self.or_lost(decode(facts.other_settings)),
             is_supplied: facts.is_supplied,
+            is_rebuild_due: facts.is_rebuild_due,
             views: self.or_lost(views.ok_or_else(|| invalid("an impossible view"))),
             vlans: facts.vlans,
         };

@@ -4,6 +4,7 @@ use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::sync::Arc;
 
+use machine::Boot;
 use machine::disk::{Contents, Disk};
 use quorate_guest::checkpoint::{Built, Draft, Record};
 use quorate_guest::copy::Directory;
@@ -17,7 +18,7 @@ use quorate_store::Place;
 use super::build::InExecutor;
 use super::files::Files;
 use super::guest::{Agreed, GuestProcess};
-use crate::node::executor::frames::Frames;
+use crate::node::executor::frames::{Frames, frame};
 use crate::node::executor::messages::{Block, Held, Outline};
 use crate::node::executor::test::story::{Story, definition, typed};
 
@@ -124,4 +125,20 @@ fn an_image_that_the_guest_does_not_take_is_closed() {
     other.disks = vec![Disk::from_bytes(vec![7; 1024], false)];
     executor.resupply(&other, &[NetworkConfig::L2]).unwrap();
     assert_eq!(Arc::strong_count(&other.disks[0].image), 1);
+}
+
+#[test]
+fn a_running_guest_gets_no_kernel_with_other_settings() {
+    let mut guest = Guest::new(&definition(), &[NetworkConfig::L2], None, &Story::new().last).unwrap();
+    let (root, mut other) = (tempfile::tempdir().unwrap(), definition());
+    let mut executor = restored(&mut guest, root.path());
+    other.boot = Boot::Linux {
+        kernel: Arc::new(vec![7; 1 << 20]),
+        initramfs: vec![7; 1 << 20],
+        command_line: String::new(),
+    };
+    let bytes = frame(&executor.resupply_call(&other, &[NetworkConfig::L2]), &[]).len();
+    assert!(bytes < 1024, "clients wait for {bytes} bytes");
+    executor.resupply(&other, &[NetworkConfig::L2]).unwrap();
+    assert_eq!(executor.current_digest(), guest.current_digest());
 }

@@ -209,6 +209,11 @@ impl<W: Outlet> Egress<W> {
 
     /// One output of the present entry, at `now`.
     pub fn emit(&mut self, output: &Output, now: u64) {
+        self.emit_bytes(output, &output.bytes, now);
+    }
+
+    /// The same with `bytes` in the place of the output's own, so that the caller need not copy them.
+    pub(super) fn emit_bytes(&mut self, output: &Output, bytes: &[u8], now: u64) {
         let (may_emit, speaker) = (self.may_emit(now), self.speaker());
         let Some(way) = self.ways.get_mut(usize::from(output.nic)) else {
             return; // a card without a network
@@ -222,22 +227,22 @@ impl<W: Outlet> Egress<W> {
             _ => emitter(way.policy, &self.ready, speaker, output.flow, speaker),
         };
         let is_mine = may_emit && [Emitter::One(self.me.0), Emitter::Everybody].contains(&emitter);
-        if output.by_guest && way.wire.refuses(&output.bytes) {
+        if output.by_guest && way.wire.refuses(bytes) {
             self.sent.refused.fetch_add(1, Ordering::Relaxed);
             if is_mine {
-                way.wire.refuse(&output.bytes);
+                way.wire.refuse(bytes);
             }
             return;
         }
-        way.wire.computed(&output.bytes);
+        way.wire.computed(bytes);
         if way.vlans.len() < VLANS_MAX {
-            way.vlans.extend(vlan::id(&output.bytes));
+            way.vlans.extend(vlan::id(bytes));
         }
         match emitter {
-            _ if is_mine => way.put(&output.bytes, &self.sent, &self.sent.emitted),
+            _ if is_mine => way.put(bytes, &self.sent, &self.sent.emitted),
             Emitter::One(node) if node != self.me.0 => {
                 self.sent.left_to_others.fetch_add(1, Ordering::Relaxed);
-                way.recent.push(output.flow, node, output.tcp, &output.bytes, now);
+                way.recent.push(output.flow, node, output.tcp, bytes, now);
             }
             Emitter::One(_) | Emitter::Everybody | Emitter::Nobody => {
                 self.sent.withheld.fetch_add(1, Ordering::Relaxed);

@@ -2,6 +2,7 @@
 //! Both ends are the same program, so this format has no version.
 
 use std::io::{self, BufReader, Read};
+use std::ops::Range;
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
@@ -14,7 +15,7 @@ const LENGTH_BYTES: usize = 8;
 /// Longer frames are read past the buffer.
 const BUFFER_BYTES: usize = 32 << 10;
 /// The memory of a longer frame is freed.
-const KEPT_BYTES: usize = 4 << 20;
+pub(super) const KEPT_BYTES: usize = 4 << 20;
 /// Of a frame from an executor. The description of a guest with a full table of flows is far shorter.
 pub(super) const UNTRUSTED_BYTES_MAX: u64 = 256 << 20;
 
@@ -47,8 +48,9 @@ pub(super) fn invalid(what: impl ToString) -> io::Error {
 pub(super) struct Frames {
     socket: BufReader<UnixStream>,
     bytes_max: u64,
-    frame: Vec<u8>,
-    tail_at: usize,
+    /// The last frame is at its beginning. It does not shrink for a short frame, or the next long one would have to clear it again.
+    buffer: Vec<u8>,
+    tail: Range<usize>,
 }
 
 impl Frames {
@@ -56,8 +58,8 @@ impl Frames {
         Frames {
             socket: BufReader::with_capacity(BUFFER_BYTES, socket),
             bytes_max,
-            frame: Vec::new(),
-            tail_at: 0,
+            buffer: Vec::new(),
+            tail: 0..0,
         }
     }
 
@@ -67,31 +69,35 @@ impl Frames {
 
     /// Waits for the next message.
     pub(super) fn next<T: DeserializeOwned>(&mut self) -> io::Result<T> {
-        if self.frame.capacity() > KEPT_BYTES {
-            self.frame = Vec::new();
+        if self.buffer.capacity() > KEPT_BYTES {
+            self.buffer = Vec::new();
         }
+        self.tail = 0..0;
         let mut length = [0; LENGTH_BYTES];
         self.socket.read_exact(&mut length)?;
         let length = u64::from_le_bytes(length);
         if length > self.bytes_max {
             return Err(invalid(format!("a frame of {length} bytes")));
         }
-        self.frame.resize(length as usize, 0);
-        self.socket.read_exact(&mut self.frame)?;
-        let (message, tail) = postcard::take_from_bytes(&self.frame).map_err(invalid)?;
-        self.tail_at = self.frame.len() - tail.len();
+        let length = length as usize;
+        self.buffer.resize(self.buffer.len().max(length), 0);
+        let frame = &mut self.buffer[..length];
+        self.socket.read_exact(frame)?;
+        let (message, tail) = postcard::take_from_bytes(frame).map_err(invalid)?;
+        self.tail = length - tail.len()..length;
         Ok(message)
     }
 
     /// That of the message which [`Frames::next`] has just returned.
     pub(super) fn tail(&self) -> &[u8] {
-        &self.frame[self.tail_at..]
+        &self.buffer[self.tail.clone()]
     }
 
     /// The same without a copy.
     pub(super) fn take_tail(&mut self) -> Vec<u8> {
-        let mut frame = std::mem::take(&mut self.frame);
-        frame.drain(..std::mem::take(&mut self.tail_at));
+        let (mut frame, tail) = (std::mem::take(&mut self.buffer), std::mem::take(&mut self.tail));
+        frame.truncate(tail.end);
+        frame.drain(..tail.start);
         frame
     }
 
@@ -99,5 +105,25 @@ impl Frames {
     pub(super) fn has_next(&self, within: Duration) -> bool {
         let mut ends = [PollFd::new(self.socket().as_fd(), PollFlags::POLLIN)];
         !self.socket.buffer().is_empty() || ppoll(&mut ends, Some(within.into()), None).is_ok_and(|count| count > 0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write;
+
+    use super::*;
+
+    #[test]
+    fn a_short_frame_has_nothing_of_the_long_one_before_it() {
+        let (mut ours, theirs) = UnixStream::pair().unwrap();
+        let mut frames = Frames::new(theirs, u64::MAX);
+        for (number, tail) in [(1_u8, &[7; 5000][..]), (2, &[8; 3]), (3, &[])] {
+            ours.write_all(&frame(&number, tail)).unwrap();
+            assert_eq!((frames.next::<u8>().unwrap(), frames.tail()), (number, tail));
+        }
+        ours.write_all(&frame(&4_u8, &[9; 2])).unwrap();
+        assert_eq!((frames.next::<u8>().unwrap(), frames.take_tail()), (4, vec![9; 2]));
+        assert!(frames.tail().is_empty());
     }
 }

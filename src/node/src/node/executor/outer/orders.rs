@@ -14,8 +14,8 @@ use crate::node::executor::messages::{Call, Order};
 /// The main loop leaves the copying of an entry with more bytes to the thread.
 const SHORT_ENTRY_BYTES: u64 = 32 << 10;
 
-/// Makes the bytes that are to be written.
-type Queued = Box<dyn FnOnce() -> Vec<u8> + Send>;
+/// Puts the bytes that are to be written into an empty buffer.
+type Queued = Box<dyn FnOnce(&mut Vec<u8>) + Send>;
 
 /// The thread ends with the last clone. Errors are left to the reader, who finds that the executor is gone.
 #[derive(Clone)]
@@ -43,9 +43,14 @@ impl Orders {
         let shared = Arc::new(Shared { socket, queued: count });
         let of_thread = Arc::clone(&shared);
         std::thread::Builder::new().name("orders".into()).spawn(move || {
-            for bytes in queued {
-                let _ = (&of_thread.socket).write_all(&bytes());
+            // The kernel would have to map the pages of a new buffer for each long entry.
+            let mut buffer = Vec::new();
+            for fill in queued {
+                fill(&mut buffer);
+                let _ = (&of_thread.socket).write_all(&buffer);
                 *of_thread.queued() -= 1;
+                buffer.clear();
+                buffer.shrink_to(frames::KEPT_BYTES);
             }
         })?;
         Ok(Orders { shared, queue })
@@ -68,7 +73,9 @@ impl Orders {
         }
         if !frame.is_empty() {
             *queued += 1;
-            let _ = self.queue.send(Box::new(|| frame));
+            let _ = self
+                .queue
+                .send(Box::new(move |buffer| buffer.extend_from_slice(&frame)));
         }
     }
 
@@ -76,7 +83,9 @@ impl Orders {
     pub(super) fn send_later(&self, message: impl Serialize + Send + 'static) {
         let mut queued = self.shared.queued();
         *queued += 1;
-        let _ = self.queue.send(Box::new(move || frames::frame(&message, &[])));
+        let _ = self
+            .queue
+            .send(Box::new(move |buffer| frames::put(buffer, &message, &[])));
     }
 
     /// Only for the first message, whose `tail` may be too long to copy. This waits.

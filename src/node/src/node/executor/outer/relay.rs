@@ -55,8 +55,6 @@ pub(in crate::node::executor) struct Relay {
     pub meter: Meter,
     pub yields: Yields,
     present: Option<Present>,
-    /// One buffer serves all outputs.
-    output_bytes: Vec<u8>,
     views: BTreeMap<u8, nat::View>,
     /// The last one of each seat, also if its viewers have left since.
     pictures: BTreeMap<u8, Picture>,
@@ -97,7 +95,6 @@ impl Relay {
             meter: Meter::default(),
             yields: Yields::default(),
             present: None,
-            output_bytes: Vec::new(),
             views: BTreeMap::new(),
             pictures: BTreeMap::new(),
             digests: Vec::new(),
@@ -133,17 +130,16 @@ impl Relay {
                 tcp,
                 by_guest,
             } => {
-                self.guest.connection.news.tail().clone_into(&mut self.output_bytes);
                 let output = Output {
                     nic,
-                    bytes: std::mem::take(&mut self.output_bytes),
+                    bytes: Vec::new(),
                     owner,
                     flow,
                     tcp,
                     by_guest,
                 };
-                self.egress.emit(&output, mono_ns());
-                self.output_bytes = output.bytes;
+                self.egress
+                    .emit_bytes(&output, self.guest.connection.news.tail(), mono_ns());
             }
             News::Moved { nic, flow, node } => self.egress.inherit(nic, flow, node, mono_ns()),
             News::Acknowledged { nic, flow, number } => self.egress.acknowledged(nic, flow, number),

@@ -95,6 +95,10 @@ fn round(figures: &mut Figures) {
     let (qemu_beside, qemu) = apart(|| beside_qemu(|| (beside_bulk(GUEST), transfers(GUEST, || ()))));
     let three_nodes = |program: Program, turn: &Turn| {
         let lab = start(&setups::debian().with_release(program));
+        println!(
+            "  the traffic enters at node 0, and node {} is the sequencer",
+            lab.sequencer()
+        );
         let measured = (beside_bulk(EXTERNAL), transfers(EXTERNAL, || turn.pass()));
         lab.assert_digests_equal();
         measured
@@ -140,19 +144,25 @@ fn disk_mb_s() -> f64 {
 
 /// Transfers in turn, each with a program of its own in the guest.
 fn transfers(guest: Ipv4Addr, wait_for_turn: impl Fn()) -> Speed {
-    let [mut into, mut into_with_bbr, mut out] = [Duration::ZERO; 3];
     listen(guest, 2 * TRANSFERS, TRANSFERS);
-    for number in 0..TRANSFERS {
+    let each_way = |number: u16| {
         wait_for_turn();
-        into += push(at(guest, SINKS + 2 * number), CUBIC, BYTES);
-        into_with_bbr += push(at(guest, SINKS + 2 * number + 1), BBR, BYTES);
-        out += pull(at(guest, SOURCES + number));
-    }
-    let mb_s = |time: Duration| MB * f64::from(TRANSFERS) / time.as_secs_f64();
+        [
+            push(at(guest, SINKS + 2 * number), CUBIC, BYTES),
+            push(at(guest, SINKS + 2 * number + 1), BBR, BYTES),
+            pull(at(guest, SOURCES + number)),
+        ]
+    };
+    let times = Vec::from_iter((0..TRANSFERS).map(each_way));
+    println!("  transfers in, in with BBR, and out: {times:.2?}");
+    let [into, into_with_bbr, out] = [0, 1, 2].map(|way| {
+        let time: Duration = times.iter().map(|of_turn| of_turn[way]).sum();
+        MB * f64::from(TRANSFERS) / time.as_secs_f64()
+    });
     Speed {
-        into: mb_s(into),
-        into_with_bbr: mb_s(into_with_bbr),
-        out: mb_s(out),
+        into,
+        into_with_bbr,
+        out,
     }
 }
 

@@ -21,8 +21,11 @@ while not stop.wait(max(0, due - time.monotonic())):
     due = max(due + 1 / PER_S, start)
     connection.search(SUFFIX, "(employeeNumber=%d)" % (number % 1000 + 1), SUBTREE, attributes=ALL_ATTRIBUTES)
     ms = (time.monotonic() - start) * 1000
+    # A saved guest sets its clock soon after it goes on. slapd takes a leap of over an hour for the time of the search.
+    if connection.result["description"] == "timeLimitExceeded":
+        continue
     if len(connection.entries) != 1:
-        sys.exit("%d people have one number" % len(connection.entries))
+        sys.exit("%d people have one number: %s" % (len(connection.entries), connection.result["description"]))
     number += 1
     say("done", operation="search", ms=round(ms, 3))
 say("checked", transactions=number, acknowledged=0, found=0, connections_broken=0)

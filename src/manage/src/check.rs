@@ -263,6 +263,11 @@ fn database(config: &Config, seen: &Seen, time_limit: Duration, needs_recovery: 
 fn remedy(error: LogError, needs_recovery: bool) -> String {
     match error {
         LogError::Schema(_) if needs_recovery => "run `quorate db recover` first".to_owned(),
+        // The usual advice is to run this command.
+        LogError::Unavailable(_) => {
+            "check that the store's members, or the external database, are running and reachable from this host"
+                .to_owned()
+        }
         error => Failure::from(error).fix().to_owned(),
     }
 }

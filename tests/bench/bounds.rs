@@ -132,8 +132,8 @@ const GUARDS: &[(&str, Bound)] = &[
     // Relative to the latest release: an administrator's commands.
     ("built_in_installed_s_over_release", AtMost(1.5)),
     ("gap_upgrade_p50_ms_over_release", AtMost(2.0)),
-    ("snapshot_gap_ms_over_release", AtMost(2.0)),
-    ("node_remove_gap_ms_over_release", AtMost(2.0)),
+    ("snapshot_gap_ms_over_release", AtMost(1.3)),
+    ("node_remove_gap_ms_over_release", AtMost(1.9)),
     ("node_add_gap_ms_over_release", AtMost(2.0)),
     // Relative to the latest release: the guest's speed, and what an idle guest costs.
     ("processor_boot_over_release", AtMost(1.25)),

@@ -236,7 +236,7 @@ impl Guest {
             return Ok(());
         };
         match &device_configs.due {
-            Some(due) if supply.next.is_none() && device_configs.is_rebuild(due) => Err(DeviceConfigError::Rebuilt),
+            _ if supply.next.is_none() && device_configs.is_rebuild_due() => Err(DeviceConfigError::Rebuilt),
             Some(due) => due.check_supply(&supply.device_config),
             None => Ok(()),
         }

@@ -38,7 +38,7 @@ pub struct CrashWatch {
 
 impl CrashWatch {
     /// The guest has written these `bytes` in an entry that ends at `now`. Returns the kernel's words when a crash becomes certain.
-    pub fn take_in(&mut self, bytes: &[u8], now: u64, sign: impl FnOnce() -> Sign) -> Option<String> {
+    pub fn take_in(&mut self, bytes: &[u8], now: u64, sign: Sign) -> Option<String> {
         for byte in bytes {
             if *byte != b'\n' && self.line.len() < LINE_BYTES_MAX {
                 self.line.push(*byte);
@@ -51,7 +51,6 @@ impl CrashWatch {
             self.line.clear();
         }
         let (since, was_certain) = (self.words.as_ref()?.1, self.is_certain);
-        let sign = sign();
         self.is_certain = sign == Sign::Kernel && now.saturating_sub(since) >= CERTAIN_AFTER_NS;
         let is_news = !was_certain && (self.is_certain || sign == Sign::Reset);
         let news = self.words.as_ref().filter(|_| is_news).map(|it| it.0.clone());
@@ -76,33 +75,33 @@ mod tests {
     #[test]
     fn a_panic_is_noticed_once_and_forgotten_with_a_new_start() {
         let mut watch = CrashWatch::default();
-        assert_eq!(watch.take_in(&PANIC.as_bytes()[..20], 0, || Sign::Life), None);
+        assert_eq!(watch.take_in(&PANIC.as_bytes()[..20], 0, Sign::Life), None);
         assert_eq!(
-            watch.take_in(format!("{}\r\n", &PANIC[20..]).as_bytes(), S, || Sign::Kernel),
+            watch.take_in(format!("{}\r\n", &PANIC[20..]).as_bytes(), S, Sign::Kernel),
             None
         );
         assert_eq!(watch.crash(), None);
         let end = b"---[ end Kernel panic - not syncing: sysrq triggered crash ]---\n";
-        assert_eq!(watch.take_in(end, 4 * S, || Sign::Kernel).as_deref(), Some(PANIC));
-        assert_eq!(watch.take_in(b"", 5 * S, || Sign::Kernel), None);
+        assert_eq!(watch.take_in(end, 4 * S, Sign::Kernel).as_deref(), Some(PANIC));
+        assert_eq!(watch.take_in(b"", 5 * S, Sign::Kernel), None);
         assert_eq!(watch.crash(), Some(PANIC));
-        assert_eq!(watch.take_in(b"", 6 * S, || Sign::Reset), None);
+        assert_eq!(watch.take_in(b"", 6 * S, Sign::Reset), None);
         assert_eq!(watch.crash(), None);
     }
 
     #[test]
     fn a_panic_that_reboots_at_once_is_noticed() {
         let mut watch = CrashWatch::default();
-        let news = watch.take_in(format!("{PANIC}\n").as_bytes(), S, || Sign::Reset);
+        let news = watch.take_in(format!("{PANIC}\n").as_bytes(), S, Sign::Reset);
         assert_eq!((news.as_deref(), watch.crash()), (Some(PANIC), None));
     }
 
     #[test]
     fn a_guest_that_only_prints_the_words_has_not_crashed() {
         let mut watch = CrashWatch::default();
-        assert_eq!(watch.take_in(format!("{PANIC}\n").as_bytes(), S, || Sign::Kernel), None);
+        assert_eq!(watch.take_in(format!("{PANIC}\n").as_bytes(), S, Sign::Kernel), None);
         for (at, sign) in [(2, Sign::Life), (9, Sign::Kernel), (10, Sign::Reset)] {
-            assert_eq!((watch.take_in(b"", at * S, || sign), watch.crash()), (None, None));
+            assert_eq!((watch.take_in(b"", at * S, sign), watch.crash()), (None, None));
         }
     }
 
@@ -111,7 +110,7 @@ mod tests {
         let words = "Kernel panic - not syncing: \x1b[2J\x1b]0;title\x07\u{9b}1m\rgood\n";
         assert_eq!(
             CrashWatch::default()
-                .take_in(words.as_bytes(), 0, || Sign::Reset)
+                .take_in(words.as_bytes(), 0, Sign::Reset)
                 .as_deref(),
             Some("Kernel panic - not syncing:  [2J ]0;title  1m good")
         );
@@ -120,7 +119,7 @@ mod tests {
     #[test]
     fn endless_lines_take_no_memory() {
         let mut watch = CrashWatch::default();
-        watch.take_in(&vec![b'x'; 1 << 20], 0, || Sign::Kernel);
+        watch.take_in(&vec![b'x'; 1 << 20], 0, Sign::Kernel);
         assert!(watch.line.len() <= LINE_BYTES_MAX);
     }
 }

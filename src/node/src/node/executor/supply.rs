@@ -14,8 +14,8 @@ use serde::{Deserialize, Deserializer, Serialize};
 pub(super) struct Supply {
     board: String,
     version_3: Option<Version3>,
-    #[serde(with = "BootAsBytes")]
-    pub boot: Boot,
+    /// `None`: the executor builds no machine from this supply.
+    boot: Option<SuppliedBoot>,
     ram_bytes: u64,
     macs: Vec<[u8; 6]>,
     disks: Vec<Medium>,
@@ -27,6 +27,9 @@ pub(super) struct Supply {
     options: (BoardOptions, [Option<u8>; 4], Option<Pc>),
     networks: Vec<NetworkConfig>,
 }
+
+#[derive(Serialize, Deserialize)]
+struct SuppliedBoot(#[serde(with = "BootAsBytes")] Boot);
 
 /// [`Boot`]'s own serialization takes a call for each byte.
 #[derive(Serialize, Deserialize)]
@@ -62,10 +65,11 @@ struct Medium {
 }
 
 impl Supply {
-    /// `number` gives each image the number by which the executor asks for it.
+    /// `number` gives each image the number by which the executor asks for it. `builds_machine`: the executor needs the kernel or firmware.
     pub(super) fn of(
         definition: &Definition,
         networks: &[NetworkConfig],
+        builds_machine: bool,
         mut number: impl FnMut(&Disk) -> u32,
     ) -> Supply {
         let mut medium = |disk: &Disk| Medium {
@@ -79,7 +83,7 @@ impl Supply {
         Supply {
             board: definition.board.clone(),
             version_3: definition.version_3.clone(),
-            boot: definition.boot.clone(),
+            boot: builds_machine.then(|| SuppliedBoot(definition.boot.clone())),
             ram_bytes: definition.ram_bytes,
             macs: definition.macs.clone(),
             disks: definition.disks.iter().map(&mut medium).collect(),
@@ -109,7 +113,7 @@ impl Supply {
         let definition = Definition {
             board: self.board,
             version_3: self.version_3,
-            boot: self.boot,
+            boot: self.boot.map_or(Boot::Firmware(Vec::new()), |supplied| supplied.0),
             ram_bytes: self.ram_bytes,
             macs: self.macs,
             disks: self.disks.into_iter().map(disk).collect(),

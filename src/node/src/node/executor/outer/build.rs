@@ -57,7 +57,7 @@ impl InExecutor {
         let mut guest = GuestProcess::new(Connection::open(), agreed);
         guest.files.lending = Some(Arc::new(Lending::of(copy)));
         let build = Build {
-            supply: guest.files.supply(definition, networks),
+            supply: guest.files.supply(definition, networks, true),
             origin,
             is_polite: self.is_polite,
         };

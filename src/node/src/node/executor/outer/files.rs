@@ -31,8 +31,13 @@ pub(super) struct Files {
 
 impl Files {
     /// From now on, the executor can read the images of `definition`.
-    pub(super) fn supply(&mut self, definition: &Definition, networks: &[NetworkConfig]) -> Supply {
-        Supply::of(definition, networks, |disk: &Disk| {
+    pub(super) fn supply(
+        &mut self,
+        definition: &Definition,
+        networks: &[NetworkConfig],
+        builds_machine: bool,
+    ) -> Supply {
+        Supply::of(definition, networks, builds_machine, |disk: &Disk| {
             self.images.insert(self.images_given, Arc::clone(&disk.image));
             self.images_given += 1;
             self.images_given - 1

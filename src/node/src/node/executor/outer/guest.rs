@@ -5,7 +5,6 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use machine::Boot;
 use machine::whole::Definition;
 use quorate_guest::checkpoint::{Built, Draft};
 use quorate_guest::copy::lending::Lending;
@@ -214,10 +213,7 @@ impl GuestProcess {
 
     /// Clients wait during this call. So it has the tens of megabytes of a kernel only for a rebuild, when the guest is off.
     pub(super) fn resupply_call(&mut self, definition: &Definition, networks: &[NetworkConfig]) -> Call {
-        let mut supply = self.files.supply(definition, networks);
-        if !self.known.is_rebuild_due {
-            supply.boot = Boot::Firmware(Vec::new());
-        }
+        let supply = self.files.supply(definition, networks, self.known.is_rebuild_due);
         Call::Resupply(Box::new(supply))
     }
 

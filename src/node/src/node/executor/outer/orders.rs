@@ -14,8 +14,14 @@ use crate::node::executor::messages::{Call, Order};
 /// The main loop leaves the copying of an entry with more bytes to the thread.
 const SHORT_ENTRY_BYTES: u64 = 32 << 10;
 
-/// Puts the bytes that are to be written into an empty buffer.
-type Queued = Box<dyn FnOnce(&mut Vec<u8>) + Send>;
+/// What the thread writes.
+enum Queued {
+    Bytes(Vec<u8>),
+    /// Puts its frame into an empty buffer.
+    Message(Put),
+}
+
+type Put = Box<dyn FnOnce(&mut Vec<u8>) + Send>;
 
 /// The thread ends with the last clone. Errors are left to the reader, who finds that the executor is gone.
 #[derive(Clone)]
@@ -45,9 +51,14 @@ impl Orders {
         std::thread::Builder::new().name("orders".into()).spawn(move || {
             // The kernel would have to map the pages of a new buffer for each long entry.
             let mut buffer = Vec::new();
-            for fill in queued {
-                fill(&mut buffer);
-                let _ = (&of_thread.socket).write_all(&buffer);
+            for next in queued {
+                let _ = match next {
+                    Queued::Bytes(bytes) => (&of_thread.socket).write_all(&bytes),
+                    Queued::Message(put) => {
+                        put(&mut buffer);
+                        (&of_thread.socket).write_all(&buffer)
+                    }
+                };
                 *of_thread.queued() -= 1;
                 buffer.clear();
                 buffer.shrink_to(frames::KEPT_BYTES);
@@ -73,9 +84,7 @@ impl Orders {
         }
         if !frame.is_empty() {
             *queued += 1;
-            let _ = self
-                .queue
-                .send(Box::new(move |buffer| buffer.extend_from_slice(&frame)));
+            let _ = self.queue.send(Queued::Bytes(frame));
         }
     }
 
@@ -83,9 +92,8 @@ impl Orders {
     pub(super) fn send_later(&self, message: impl Serialize + Send + 'static) {
         let mut queued = self.shared.queued();
         *queued += 1;
-        let _ = self
-            .queue
-            .send(Box::new(move |buffer| frames::put(buffer, &message, &[])));
+        let put = move |buffer: &mut Vec<u8>| frames::put(buffer, &message, &[]);
+        let _ = self.queue.send(Queued::Message(Box::new(put)));
     }
 
     /// Only for the first message, whose `tail` may be too long to copy. This waits.

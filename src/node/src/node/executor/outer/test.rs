@@ -52,7 +52,7 @@ fn only_what_is_inside_an_image_is_read() {
     let ((ours, theirs), mut files) = (UnixStream::pair().unwrap(), Files::default());
     let mut definition = definition();
     definition.disks = vec![Disk::from_bytes(vec![7; 1024], false)];
-    files.supply(&definition, &[]);
+    files.supply(&definition, &[], true);
     for (image, offset, bytes) in [(1, 0, 1), (0, 1024, 1), (0, u64::MAX, 2), (0, 0, u32::MAX)] {
         assert!(files.read_image(&ours, image, offset, bytes).is_err());
     }

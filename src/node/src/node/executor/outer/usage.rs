@@ -33,7 +33,7 @@ impl Measured {
             () if ran.observed.has_reverted => Some(Event::GuestReverted),
             () => ran.observed.has_booted.then_some(Event::GuestBoot),
         };
-        let sign = || match () {
+        let sign = match () {
             () if start.is_some() => Sign::Reset,
             () if ran.observed.is_in_kernel => Sign::Kernel,
             () => Sign::Life,

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use harness::lab::Lab;
 
 use crate::sizes::{self, Written};
-use crate::{Figures, apart};
+use crate::{Figures, apart, median};
 
 const ROUNDS: usize = 3;
 
@@ -31,11 +31,7 @@ fn rounds(gb: u64) -> [f64; 4] {
         let [first, second] = [(); 2].map(|()| back_up(lab, &directory.path().join("backups")));
         [first.0, second.0, second.0 / first.0, first.1.max(second.1)]
     });
-    std::array::from_fn(|figure| {
-        let mut values = rounds.map(|round| round[figure]);
-        values.sort_by(f64::total_cmp);
-        values[ROUNDS / 2]
-    })
+    std::array::from_fn(|figure| median(rounds.map(|round| round[figure]).into()))
 }
 
 /// The speed of a first backup, by the size of its files.

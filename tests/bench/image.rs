@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use harness::lab::guests::debian_on;
 use harness::lab::{GuestKind, Setup};
 
-use crate::turns::{Turn, in_turns};
-use crate::{Figures, baseline, default_installation, median};
+use crate::turns::{Turn, in_turns, median_ratio};
+use crate::{Figures, baseline, default_installation};
 
 const ROUNDS: usize = 7;
 const IMAGE_BYTES: usize = 512 << 20;
@@ -24,11 +24,8 @@ pub fn measure(figures: &mut Figures) {
     let other = |turn: &Turn| rounds(turn, Some(program.clone()), image.path());
     let [own, other] = in_turns([&own, &other]);
     for (at, (name, _)) in READS.iter().enumerate() {
-        let ratios = other
-            .iter()
-            .zip(&own)
-            .map(|(other, own)| other[at].div_duration_f64(own[at]));
-        figures.add(&format!("image_{name}_reads_over_baseline"), median(ratios.collect()));
+        let [own, other] = [&own, &other].map(|side| Vec::from_iter(side.iter().map(|round| round[at].as_secs_f64())));
+        figures.add(&format!("image_{name}_reads_over_baseline"), median_ratio(&other, &own));
     }
 }
 

@@ -8,7 +8,7 @@ use quorate::demo::ssh;
 use quorate::demo::topology::EXTERNAL;
 
 use crate::throughput::{BYTES, CUBIC, SINKS, SOURCES, at, listen, pull, push};
-use crate::turns::{Turn, in_turns};
+use crate::turns::{Turn, in_turns, median_ratio};
 use crate::{Figures, median, setups};
 
 const ROUNDS: u16 = 5;
@@ -21,15 +21,11 @@ pub fn measure(figures: &mut Figures) {
     let [virtio, others] = in_turns([&virtio, &others]);
     figures.add("rounds_pc", ROUNDS.into());
     for (work, name) in WORKS.iter().enumerate() {
-        let speeds = others
-            .iter()
-            .map(|round| BYTES as f64 / 1e6 / round[work].as_secs_f64());
+        let [virtio, others] =
+            [&virtio, &others].map(|side| Vec::from_iter(side.iter().map(|round| round[work].as_secs_f64())));
+        let speeds = others.iter().map(|seconds| BYTES as f64 / 1e6 / seconds);
         figures.add(&format!("{name}_mb_s"), median(speeds.collect()));
-        let ratios = virtio
-            .iter()
-            .zip(&others)
-            .map(|(virtio, other)| virtio[work].div_duration_f64(other[work]));
-        figures.add(&format!("{name}_over_virtio"), median(ratios.collect()));
+        figures.add(&format!("{name}_over_virtio"), median_ratio(&virtio, &others));
     }
 }
 

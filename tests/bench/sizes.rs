@@ -6,7 +6,7 @@ use harness::lab::{GuestKind, Lab, Setup, StoreKind};
 use harness::traffic::Guest;
 use quorate::demo::client::connect;
 
-use crate::{Figures, apart};
+use crate::{Figures, apart, median};
 
 /// GiB, unless `QUORATE_BENCH_GB` names another large size.
 const SMALL: u64 = 1;
@@ -97,7 +97,7 @@ fn restart(Written { lab, confirmed_s, .. }: &mut Written) -> Measured {
         processes.into_iter().map(|pid| peak_mb_of(pid).unwrap()).sum::<f64>()
     };
     let mut peak_mb = node_mb(lab);
-    let mut restarts_s = [0.0; RESTARTS].map(|_| {
+    let restarts_s = [0.0; RESTARTS].map(|_| {
         lab.cluster.kill(0);
         let begun = Instant::now();
         lab.cluster.start_node(0).unwrap();
@@ -105,11 +105,10 @@ fn restart(Written { lab, confirmed_s, .. }: &mut Written) -> Measured {
         peak_mb = peak_mb.max(node_mb(lab));
         begun.elapsed().as_secs_f64()
     });
-    restarts_s.sort_by(f64::total_cmp);
     Measured {
         peak_mb,
         confirmed_s: *confirmed_s,
-        restart_s: restarts_s[RESTARTS / 2],
+        restart_s: median(restarts_s.into()),
     }
 }
 

@@ -58,7 +58,12 @@ fn a_drained_node_hands_over_and_comes_back() {
         .wait_for("the conversation to go on", TIMEOUT, goes_on)
         .unwrap();
 
-    lab.prints(victim, &["node", "undrain"]);
+    for said in ["is no longer drained\n", "was not drained\n"] {
+        assert_eq!(
+            lab.prints(victim, &["node", "undrain"]),
+            format!("{} {said}", node(victim))
+        );
+    }
     lab.cluster.wait_ready(TIMEOUT).unwrap();
     assert!(announced(victim));
     lab.prints(victim, &["node", "drain", "--for", "1s"]);

@@ -371,11 +371,6 @@ fn dispatch_to_all(command: Command, all: &[machines::Machine]) -> Result<(), Fa
         Command::Node(_) if !all.iter().any(machines::Machine::has_node) => {
             machines::each(all, |it| member::unless_witness(it.file.clone()).map(drop))
         }
-        Command::Node(command @ node::NodeCommand::Undrain { .. }) => {
-            machines::each(all.iter().filter(|it| it.has_node()), |it| {
-                node::node(&command, &Ok(it.file.clone()))
-            })
-        }
         Command::Node(command) => machines::each_headed(all.iter().filter(|it| it.has_node()), |it| {
             node::node(&command, &Ok(it.file.clone()))
         }),

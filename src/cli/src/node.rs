@@ -90,7 +90,7 @@ pub(super) fn node(command: &NodeCommand, own: &Result<PathBuf, Failure>) -> Res
             back_after,
             force,
         } => draining::drain(&socket.path(config)?, *back_after, *force),
-        NodeCommand::Undrain { socket } => Ok(socket.connect(config)?.undrain()?),
+        NodeCommand::Undrain { socket } => draining::undrain(&socket.path(config)?),
         NodeCommand::Readmit { socket, operator, name } => {
             draining::readmit(&socket.path(config)?, &operator.key(), name)
         }

@@ -148,7 +148,11 @@ fn add(site: &Site, name: &Text, target: &Target) -> Result<(), Failure> {
     let before: State = ask(site, &Request::State, ANSWER_WITHIN)?;
     let replaced = before.targets.get(name).map(|it| &it.destination);
     let done = added(name, target, replaced);
-    change(site, vec![Change::Add(name.clone(), target.clone())], &done)
+    change(site, vec![Change::Add(name.clone(), target.clone())], &done)?;
+    if let Err(error) = delivery::check_sendmail(target) {
+        eprintln!("warning: this host cannot send mail yet, because {error}");
+    }
+    Ok(())
 }
 
 /// `replaced`: the destination that the target with this `name` had before.

@@ -80,7 +80,7 @@ pub(super) fn status(arguments: &StatusArgs, config: impl FnOnce() -> Result<Con
         .as_ref()
         .filter(|_| status.behind.is_none())
         .map(|what| format!("The node is {what}.\n"));
-    let health = waits.unwrap_or_default() + &crate::health::show(&health);
+    let health = waits.unwrap_or_default() + &crate::health::show(survey.as_ref().map_or(&health, |it| &it.health));
     let members = survey.as_ref().map(super::member::show).unwrap_or_default();
     // The rows below tell what the guest did last, which looks harmless during an outage.
     let outage = survey.iter().map(|it| &it.tolerance).find(|it| it.spare_hosts < 0);

@@ -53,6 +53,15 @@ pub fn drain(socket: &Path, back_after: Option<Duration>, force: bool) -> Result
     }
 }
 
+pub fn undrain(socket: &Path) -> Result<(), Failure> {
+    let before = Client::connect(socket)?.whole_status()?;
+    Client::connect(socket)?.undrain()?;
+    step(match before.service {
+        Service::In => format!("{} was not drained\n", before.node),
+        Service::Draining | Service::Drained => format!("{} is no longer drained\n", before.node),
+    })
+}
+
 pub fn readmit(socket: &Path, operator: &OperatorKey, name: &str) -> Result<(), Failure> {
     let nodes = Client::connect(socket)?.whole_status()?.nodes;
     // They are listed by their numbers.

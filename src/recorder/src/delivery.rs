@@ -11,7 +11,7 @@ use http::StatusCode;
 use nix::sys::memfd::{MFdFlags, memfd_create};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
-use quorate_history::{Failed, Message, Severity, Target, Text};
+use quorate_history::{Failed, Format, Message, Severity, Target, Text};
 use serde_json::{Value, json};
 use tokio::io::AsyncReadExt;
 use tokio::process::Command;
@@ -118,14 +118,28 @@ fn resolve(program: &str) -> Result<String, DeliveryError> {
 pub fn destination(target: &Target) -> Text {
     Text::from(match target {
         Target::Mail { to, .. } => format!("mail to {}", to.join(", ")),
-        Target::Webhook { url, .. } => {
-            format!(
-                "webhook at {}",
-                webhook::uri(url).unwrap_or_default().host().unwrap_or_default()
-            )
+        Target::Webhook { url, format, .. } => {
+            let uri = webhook::uri(url).unwrap_or_default();
+            let port = uri.port().map(|port| format!(":{port}")).unwrap_or_default();
+            let format = match format {
+                Format::Json => String::new(),
+                other => format!(" in the format {}", format!("{other:?}").to_lowercase()),
+            };
+            format!("webhook at {}{port}{format}", uri.host().unwrap_or_default())
         }
         Target::Command { program } => format!("command {program}"),
     })
+}
+
+/// Checks that this host has the program that sends mail, if the `target` needs that program.
+///
+/// # Errors
+/// [`DeliveryError::NoSendmail`].
+pub fn check_sendmail(target: &Target) -> Result<(), DeliveryError> {
+    match target {
+        Target::Mail { .. } if !Path::new(SENDMAIL).exists() => Err(DeliveryError::NoSendmail),
+        _ => Ok(()),
+    }
 }
 
 /// A message in words.
@@ -164,8 +178,8 @@ impl Letter {
 
     pub(crate) async fn send(self, target: Target) -> Result<(), DeliveryError> {
         check(&target)?;
+        check_sendmail(&target)?;
         match target {
-            Target::Mail { .. } if !Path::new(SENDMAIL).exists() => Err(DeliveryError::NoSendmail),
             Target::Mail { to, from } => {
                 let sender = from.iter().flat_map(|from| ["-f", from]);
                 let arguments = Vec::from_iter(sender.chain(["-i", "--"]).chain(to.iter().map(String::as_str)));
@@ -242,8 +256,6 @@ async fn run(program: &str, arguments: &[&str], input: &str) -> Result<(), Deliv
 
 #[cfg(test)]
 mod tests {
-    use quorate_history::Format;
-
     use super::*;
 
     #[test]
@@ -268,6 +280,15 @@ mod tests {
         assert_eq!(
             destination(&hook("https://u:secret@example.org/secret", "")),
             "webhook at example.org".into()
+        );
+        let slack = Target::Webhook {
+            url: "https://u:secret@example.org:8443/secret".into(),
+            format: Format::Slack,
+            headers: Vec::new(),
+        };
+        assert_eq!(
+            destination(&slack),
+            "webhook at example.org:8443 in the format slack".into()
         );
         assert!(check(&hook("http://[::1]:80/", "A: b:c")).is_ok());
         for (url, header) in [

@@ -17,9 +17,9 @@ mod test;
 use std::collections::BTreeMap;
 
 use crate::budget::{self, Lack, Work};
-use crate::health::HostHealth;
+use crate::health::{Ailment, HostHealth};
 use crate::report::{GuestTrouble, HostReport, MemberReport, MemberState, NodeState, Trouble};
-use crate::tolerance::{Standing, Tolerance, tolerance};
+use crate::tolerance::{Standing, Tolerance, has_store, tolerance};
 
 pub use members::BEHIND_ENTRIES;
 
@@ -48,7 +48,7 @@ pub struct Survey {
 impl Survey {
     /// `reports` has each member of the settings, also one that does not answer.
     #[must_use]
-    pub fn of(store: StoreKind, mut reports: Vec<HostReport>, health: Vec<HostHealth>) -> Survey {
+    pub fn of(store: StoreKind, mut reports: Vec<HostReport>, mut health: Vec<HostHealth>) -> Survey {
         members::follow_election(&mut reports, &health);
         let (nodes, mut standings) = (nodes::states(&reports), members::standings(&reports, &health));
         nodes::add(&mut standings, &nodes, &reports, &health);
@@ -62,6 +62,12 @@ impl Survey {
         }
         for trouble in guest.iter().filter(|it| matches!(it, GuestTrouble::ServiceDown { .. })) {
             tolerance.summary = format!("{trouble}; {}", tolerance.summary);
+        }
+        // A commit then waits for the missing members, and no disk or link is to blame.
+        if !has_store(&standings) {
+            for host in &mut health {
+                host.ailments.retain(|it| !matches!(it, Ailment::SlowStore { .. }));
+            }
         }
         Survey {
             tolerance,

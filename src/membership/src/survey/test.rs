@@ -171,6 +171,27 @@ fn a_host_that_hears_no_quorum_does_not_know_that_the_guest_is_paused() {
 }
 
 #[test]
+fn a_store_without_a_quorum_is_not_called_slow() {
+    let ailments = vec![Ailment::SlowStore { ms: 9000 }, Ailment::SlowDisk { ms: 80 }];
+    let health = HostHealth {
+        host: "a".to_owned(),
+        fitness: crate::health::Fitness::Unmeasured,
+        ailments: ailments.clone(),
+        vitals: None,
+    };
+    let shown = |reports: &[HostReport]| {
+        let mut survey = Survey::of(StoreKind::BuiltIn, reports.to_vec(), vec![health.clone()]);
+        survey.health.remove(0).ailments
+    };
+    let mut reports = sound("abc");
+    assert_eq!(shown(&reports), ailments);
+    member(&mut reports, 0).state = MemberState::NoQuorum;
+    silence(&mut reports, 1);
+    silence(&mut reports, 2);
+    assert_eq!(shown(&reports), ailments[1..]);
+}
+
+#[test]
 fn every_store_has_a_verdict() {
     let mut reports = sound("abc");
     reports.iter_mut().for_each(|report| report.member = None);

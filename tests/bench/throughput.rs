@@ -25,12 +25,13 @@ pub const BYTES: usize = 64_000_000;
 const MB: f64 = BYTES as f64 / 1e6;
 /// Each has a new QEMU and a new cluster.
 const ROUNDS: usize = 3;
+const NODES: usize = 3;
 /// Transfers each way in a round. Their times add up, so that those which meet a checkpoint count, too.
 const TRANSFERS: u16 = 5;
 /// Ports of the guest's sinks, sources and echo.
 pub const SINKS: u16 = 5001;
 pub const SOURCES: u16 = 5101;
-const ECHO: u16 = 5201;
+pub const ECHO: u16 = 5201;
 /// Only for counting what the log takes: checkpoints would trim its rows, and add their own bytes. No speed is measured with it.
 const NO_CHECKPOINTS: &str = "\n[checkpoint]\nevery_s = 0\n";
 /// Over and above a frame's payload: Ethernet, IPv4 and TCP headers (with timestamps).
@@ -75,7 +76,7 @@ pub fn measure(figures: &mut Figures) {
             store: StoreKind::Sqlite,
             ..one_node.clone()
         });
-        transfers(EXTERNAL, || ())
+        transfers(EXTERNAL, |_| ())
     });
     figures.add("tcp_in_one_node_mb_s", one.into);
     figures.add("tcp_out_one_node_mb_s", one.out);
@@ -92,14 +93,16 @@ pub fn measure(figures: &mut Figures) {
 
 /// Plain QEMU, and then three nodes of this build in turns with three of the latest release.
 fn round(figures: &mut Figures) {
-    let (qemu_beside, qemu) = apart(|| beside_qemu(|| (beside_bulk(GUEST), transfers(GUEST, || ()))));
+    let (qemu_beside, qemu) = apart(|| beside_qemu(|| (beside_bulk(GUEST), transfers(GUEST, |_| ()))));
     let three_nodes = |program: Program, turn: &Turn| {
         let lab = start(&setups::debian().with_release(program));
-        println!(
-            "  the traffic enters at node 0, and node {} is the sequencer",
-            lab.sequencer()
-        );
-        let measured = (beside_bulk(EXTERNAL), transfers(EXTERNAL, || turn.pass()));
+        // The way through a follower is longer, and the sides must not differ in their ways.
+        let enter_at_next_node = |number: u16| {
+            turn.pass();
+            lab.prefer((lab.sequencer() + usize::from(number)) % NODES);
+        };
+        lab.prefer(lab.follower(None));
+        let measured = (beside_bulk(EXTERNAL), transfers(EXTERNAL, enter_at_next_node));
         lab.assert_digests_equal();
         measured
     };
@@ -142,11 +145,11 @@ fn disk_mb_s() -> f64 {
     median((0..=TRANSFERS).map(round).skip(1).collect())
 }
 
-/// Transfers in turn, each with a program of its own in the guest.
-fn transfers(guest: Ipv4Addr, wait_for_turn: impl Fn()) -> Speed {
+/// Transfers in turn, each with a program of its own in the guest. `prepare` gets the number of the next transfers.
+fn transfers(guest: Ipv4Addr, prepare: impl Fn(u16)) -> Speed {
     listen(guest, 2 * TRANSFERS, TRANSFERS);
     let each_way = |number: u16| {
-        wait_for_turn();
+        prepare(number);
         [
             push(at(guest, SINKS + 2 * number), CUBIC, BYTES),
             push(at(guest, SINKS + 2 * number + 1), BBR, BYTES),
@@ -288,7 +291,7 @@ fn apart_push(to: SocketAddr, bytes: usize) -> Instant {
 }
 
 fn long_mail(figures: &mut Figures) {
-    let [mails, alone] = [3, 1].map(|nodes| apart(|| mails_ms(nodes)));
+    let [mails, alone] = [NODES, 1].map(|nodes| apart(|| mails_ms(nodes)));
     println!("  mails, ms with three nodes and with one: {mails:.0?} {alone:.0?}");
     let warm = |all: &[f64]| median(all[MAILS_COLD..].to_vec());
     figures.add("rounds_mail_5mb", (mails.len() - MAILS_COLD) as f64);

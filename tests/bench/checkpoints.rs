@@ -8,16 +8,26 @@ use harness::flip::flip_bits;
 use harness::lab::{Lab, Setup, TIMEOUT};
 use harness::terminal::Terminal;
 use quorate::admin::Status;
+use quorate::demo::client::{Conversation, Pace};
+use quorate::demo::topology::EXTERNAL;
 
 use crate::over_release::{self, Program};
 use crate::services::{search, search_at_most, serve};
+use crate::throughput::{ECHO, at, listen};
 use crate::{Figures, apart, median, setups};
 
 /// For the peer of a cluster with checkpoints, and for a replay, which needs a log that nobody has trimmed.
 const NEVER: &str = "\n[checkpoint]\nevery_s = 0\n";
 /// Measured time of an idle guest, and of one that computes: three checkpoints.
 const TIME: Duration = Duration::from_secs(30);
+/// The benchmark asks for checkpoints, because none need be due in that time.
+const CHECKPOINT_EVERY_S: usize = 10;
 const ROUNDS: usize = 3;
+/// A node's percentiles are of so many of its last appends.
+const WINDOW_APPENDS: u64 = 4096;
+/// A client makes all releases append equally often. Otherwise their windows cover different times, with or without the node's start.
+const MESSAGE_EVERY: Duration = Duration::from_millis(5);
+const MESSAGE_BYTES: usize = 64;
 /// Searches a second in a log that is replayed: a busy directory, but not as many as this host can do.
 const REPLAYED_PER_S: f64 = 200.0;
 const MB: f64 = 1e6;
@@ -124,6 +134,7 @@ fn pauses_and_returns(figures: &mut Figures) {
 /// A guest that computes.
 struct Busy {
     seconds: Vec<Second>,
+    /// The highest of all windows.
     append_p50_us: f64,
     append_p99_us: f64,
 }
@@ -151,19 +162,28 @@ fn busy(cluster_extra: &'static str, program: Program) -> Busy {
     let lab = debian(cluster_extra, program);
     let mut shell = Terminal::open(&lab, 0);
     shell.log_in();
+    listen(EXTERNAL, 0, 0);
     // It computes, and writes memory: 16 MiB again and again.
     shell.type_in("(while :; do head -c 16000000 /dev/zero | md5sum; done) >/dev/null &\r");
     std::thread::sleep(Duration::from_secs(3));
-    let sequencer = lab.sequencer();
-    let executed = || lab.cluster.status(sequencer).expect("it answers").executed;
-    let start = Instant::now();
-    let (mut seconds, mut stored) = (Vec::new(), BTreeMap::new());
-    let (mut before, mut since) = (executed(), start);
+    let conversation = Conversation::start(at(EXTERNAL, ECHO), MESSAGE_BYTES, Pace::Every(MESSAGE_EVERY));
+    let (conversation, sequencer) = (conversation.expect("the guest answers"), lab.sequencer());
+    let status = || lab.cluster.status(sequencer).expect("it answers");
+    let (first, start) = (status(), Instant::now());
+    let (mut seconds, mut stored, mut windows) = (Vec::new(), BTreeMap::new(), Vec::new());
+    let (mut before, mut since) = (first.executed, start);
+    let has_checkpoints = cluster_extra != NEVER;
     while start.elapsed() < TIME {
+        if has_checkpoints && seconds.len() % CHECKPOINT_EVERY_S == 1 {
+            lab.wish_checkpoint();
+        }
         std::thread::sleep(Duration::from_secs(1));
-        let (now, at) = (executed(), Instant::now());
-        seconds.push((since, at, (now - before) as f64));
-        (before, since) = (now, at);
+        let (now, at) = (status(), Instant::now());
+        seconds.push((since, at, (now.executed - before) as f64));
+        (before, since) = (now.executed, at);
+        if now.committed - first.committed >= WINDOW_APPENDS {
+            windows.push([now.append_p50_us, now.append_p99_us]);
+        }
         for snapshots in statuses(&lab).into_iter().map(|status| status.snapshots) {
             let took = Duration::from_millis(snapshots.stored_ms) + Duration::from_micros(snapshots.pause_max_us);
             stored
@@ -172,17 +192,22 @@ fn busy(cluster_extra: &'static str, program: Program) -> Busy {
         }
     }
     stored.remove(&0);
+    assert!(!has_checkpoints || stored.len() > 1, "no checkpoint was stored");
     let storing = |from, to| stored.values().any(|&(begun, ended)| begun < to && from < ended);
     let seconds = seconds.into_iter().map(|(from, to, ticks)| Second {
         ticks,
         length: to - from,
         storing: storing(from, to),
     });
-    let status = lab.cluster.status(sequencer).expect("it answers");
+    drop(conversation.finish());
+    let [append_p50_us, append_p99_us] = [0, 1].map(|percentile| {
+        let highest = windows.iter().map(|window| window[percentile]).max();
+        highest.expect("the client's messages fill a window") as f64
+    });
     Busy {
         seconds: seconds.collect(),
-        append_p50_us: status.append_p50_us as f64,
-        append_p99_us: status.append_p99_us as f64,
+        append_p50_us,
+        append_p99_us,
     }
 }
 

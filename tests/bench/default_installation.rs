@@ -49,7 +49,7 @@ impl Booted {
 
     /// The same as releases 0.3.0 and 0.4.0 have it.
     fn for_latest_release(disk_mib: u64) -> Booted {
-        Booted::by(disk_mib, solo_of_0_3)
+        Booted::by(disk_mib, |debian, disk| solo_of_0_3(debian, disk, CPUS))
     }
 
     /// The same as release 0.2.0 has it.
@@ -80,10 +80,10 @@ impl Booted {
         }
     }
 
-    /// The same as releases 0.3.0 and 0.4.0 have it, with one vCPU. Its [`Setup`] needs [`HARDWARE_OF_0_3`].
-    pub fn released_with_disk(disk: &Path) -> Booted {
-        let solo = solo_of_0_3(&debian_on(BOARD), disk);
-        Booted::save(solo, (disk, CPUS), tempfile::tempdir().unwrap())
+    /// The same as releases 0.3.0 and 0.4.0 have it. Its [`Setup`] needs [`HARDWARE_OF_0_3`].
+    pub fn released_with_disk(disk: &Path, cpus: u8) -> Booted {
+        let solo = solo_of_0_3(&debian_on(BOARD), disk, cpus);
+        Booted::save(solo, (disk, cpus), tempfile::tempdir().unwrap())
     }
 
     fn by(disk_mib: u64, boot: impl FnOnce(&Debian, &Path) -> Result<Solo, DebianError>) -> Booted {
@@ -118,8 +118,8 @@ impl Booted {
     }
 }
 
-fn solo_of_0_3(debian: &Debian, disk: &Path) -> Result<Solo, DebianError> {
-    let mut solo = debian.solo_as_released(disk, CPUS, HARDWARE_OF_0_3)?;
+fn solo_of_0_3(debian: &Debian, disk: &Path, cpus: u8) -> Result<Solo, DebianError> {
+    let mut solo = debian.solo_as_released(disk, cpus, HARDWARE_OF_0_3)?;
     solo.use_latest_revision();
     Ok(solo)
 }

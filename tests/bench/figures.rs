@@ -62,6 +62,7 @@ mod shell;
 mod sizes;
 mod small_host;
 mod smp;
+mod smp_latest;
 mod snapshots;
 mod spent;
 mod steady;
@@ -151,6 +152,7 @@ const GROUPS: &[(&str, Group)] = &[
     ("qemu_pc", native::measure_pc_beside_qemu),
     ("smp_pc", smp::measure_pc),
     ("smp", smp::measure),
+    ("smp_latest", smp_latest::measure),
     ("worst", worst::measure),
     ("services", services::measure),
     ("throughput", throughput::measure),

@@ -56,7 +56,7 @@ pub fn measure(figures: &mut Figures) {
     for programs in Programs::of_pc() {
         let booted = [
             Booted::with_disk(&programs.disk, 1),
-            Booted::released_with_disk(&programs.disk),
+            Booted::released_with_disk(&programs.disk, 1),
         ];
         let of = |booted: &Booted, program: Option<PathBuf>, turn: &Turn| {
             let setup = Setup {

@@ -12,8 +12,8 @@ use crate::native::PREPARE;
 use crate::shell::Shell;
 use crate::{Figures, median};
 
-struct Work {
-    name: &'static str,
+pub struct Work {
+    pub name: &'static str,
     command: &'static str,
     /// How many of them run side by side.
     count: usize,
@@ -23,8 +23,15 @@ struct Work {
     is_parallel: bool,
 }
 
+impl Work {
+    /// The shell command that runs all of them.
+    pub fn whole(&self) -> String {
+        side_by_side(self.count, self)
+    }
+}
+
 /// Each takes a second or so.
-const WORKS: [Work; 4] = [
+pub const WORKS: [Work; 4] = [
     Work {
         name: "sha256",
         command: "quorate-bench sha256 64",
@@ -54,7 +61,7 @@ const WORKS: [Work; 4] = [
         is_parallel: false,
     },
 ];
-const SERVER: &str =
+pub const SERVER: &str =
     "LD_LIBRARY_PATH=. ./slapd -d 0 -f slapd.conf -h ldapi://socket & until [ -S socket ]; do sleep 1; done";
 const ROUNDS: usize = 15;
 /// A guest runs so long before the other one does. Refilling the host's caches takes a small part of it.
@@ -120,7 +127,7 @@ fn side_by_side(count: usize, work: &Work) -> String {
 
 /// Seconds with one processor and with two; for a parallel work also with two guests.
 fn round(work: &Work, [one, two, twin]: &mut [Shell; 3]) -> Vec<f64> {
-    let (whole, half) = (side_by_side(work.count, work), side_by_side(work.count / 2, work));
+    let (whole, half) = (work.whole(), side_by_side(work.count / 2, work));
     match work.is_parallel {
         true => vec![
             at_once(one, None, &whole),

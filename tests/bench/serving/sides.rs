@@ -91,7 +91,7 @@ impl Guests {
             one_vcpu: has(&[Side::Installed, Side::OneNode]).then(|| booted(1)),
             two_vcpus: has(&[Side::TwoVcpus]).then(|| booted(2)),
             as_released: has(&[Side::Release, Side::Latest, Side::LatestInstalled])
-                .then(|| Booted::released_with_disk(&programs.join("disk.img"))),
+                .then(|| Booted::released_with_disk(&programs.join("disk.img"), 1)),
             programs,
         }
     }

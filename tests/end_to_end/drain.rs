@@ -2,11 +2,12 @@
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
+use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use harness::lab::{Lab, Setup, StoreKind, TIMEOUT};
 use netbridge::LinkWatch;
-use quorate::demo::topology::{ANNOUNCE, TAP, inside, node, remove_tap, route_guest};
+use quorate::demo::topology::{self, ANNOUNCE, TAP, inside, node, remove_tap, route_guest};
 use quorate::replica::Readiness;
 
 pub const METRICS: &str = "\n[metrics]\nlisten = \"127.0.0.1:9464\"\n";
@@ -48,6 +49,8 @@ fn a_drained_node_hands_over_and_comes_back() {
 
     let said = lab.prints(victim, &["node", "drain"]);
     assert!(said.contains("is drained until"), "{said}");
+    let checked = topology::output(&node(victim), &mut lab.quorate(victim, &["check", "--json"])).unwrap();
+    assert!(String::from_utf8_lossy(&checked.stdout).contains("run `quorate node undrain`"));
     assert_eq!(page(victim, "/readyz"), (503, "drained\n".to_owned()));
     assert_eq!(page(victim, "/livez").0, 200);
     assert!(!announced(victim));
@@ -92,6 +95,7 @@ fn a_node_that_is_told_to_end_leaves_its_share_to_the_others() {
         };
         assert!(ended.success(), "{ended}");
         eprintln!("ended after {:?}", start.elapsed());
+        lab.fails(victim, &["node", "drain"], 75, "a stopped node serves no clients");
         let transcript = conversation.finish();
         assert_eq!((transcript.bytes_lost(), &transcript.broken), (0, &None));
         eprintln!("longest gap: {:?}", transcript.longest_gap(None));
@@ -99,6 +103,20 @@ fn a_node_that_is_told_to_end_leaves_its_share_to_the_others() {
         lab.cluster.wait_ready(TIMEOUT).unwrap();
     }
     lab.assert_digests_equal();
+}
+
+#[test]
+fn one_of_two_drains_at_once_warns() {
+    let Some(lab) = Lab::start(&setup()) else { return };
+    lab.wait("any host to be spare", || {
+        (0..2).all(|index| lab.json(index, "status")["tolerance"]["spare_hosts"] == 1)
+    });
+    let drains = [0, 1].map(|index| {
+        let mut drain = lab.quorate(index, &["node", "drain"]);
+        drain.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap()
+    });
+    let said = drains.map(|drain| String::from_utf8(drain.wait_with_output().unwrap().stderr).unwrap());
+    assert!(said.concat().contains("do not stop this host"), "{said:?}");
 }
 
 #[test]

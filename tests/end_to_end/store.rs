@@ -184,6 +184,22 @@ fn rows(lab: &Lab, index: usize, table: &str) -> i64 {
         .unwrap()
 }
 
+#[test]
+fn status_calls_no_store_slow_that_has_no_quorum() {
+    let Some(lab) = start("") else { return };
+    for host in [0, 1] {
+        harness::shell::sh(&format!("kill {}", lab.cluster.member_pid(host).unwrap()));
+    }
+    lab.wait("a commit on a silent host to hang", || {
+        let status = lab.json(2, "status");
+        status["tolerance"]["summary"].to_string().contains("no quorum")
+            && status["health"][0]["fitness"] == "silent"
+            && status["hosts"][0]["slow"].to_string().contains("store")
+    });
+    let said = lab.prints(2, &["status"]);
+    assert!(!said.contains("store is slow"), "{said}");
+}
+
 fn third_host_goes_on(mut lab: Lab, settings: &str) {
     let conversation = lab.converse();
     wait_until_archived(&lab);

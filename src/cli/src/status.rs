@@ -14,8 +14,9 @@ use quorate_guest::settings::Config;
 use quorate_guest::state::GuestView;
 use quorate_manage::install::check_restored;
 use quorate_manage::running::{show_checkpoint, show_checkpoints};
+use quorate_membership::health::Part;
 use quorate_membership::report::Replay;
-use quorate_membership::tolerance::Tolerance;
+use quorate_membership::tolerance::{Tolerance, has_store};
 use quorate_node::admin::probes::PathStatus;
 use quorate_node::admin::{
     EvictedNode, NodeRole, NodeState, NodeStatus, PeerStatus, Process, StoppedMachine, WholeStatus, word,
@@ -74,7 +75,12 @@ pub(super) fn status(arguments: &StatusArgs, config: impl FnOnce() -> Result<Con
     );
     // A node of release 0.3.0 has no verdict, and a host whose datagrams do not arrive is in none.
     let is_judged = |name: &String| health.iter().any(|it| it.host == *name && it.vitals.is_some());
-    let others = Vec::from_iter(hosts.into_iter().filter(|it| !is_judged(&it.node)));
+    let mut others = Vec::from_iter(hosts.into_iter().filter(|it| !is_judged(&it.node)));
+    if survey.as_ref().is_some_and(|it| !has_store(&it.standings)) {
+        for host in &mut others {
+            host.slow.retain(|slow| slow.part != Part::Store);
+        }
+    }
     let waits = status
         .waits
         .as_ref()

@@ -115,7 +115,7 @@ impl Event {
         match self {
             Event::HostLost => format!("host {host} is no longer missing"),
             Event::HostSick { .. } => format!("host {host} is no longer sick"),
-            Event::NodeDown { .. } => format!("the node on {host} is no longer down"),
+            Event::NodeDown { .. } => format!("the outage of the node on {host} is over"),
             Event::MemberDown { .. } => format!("the store member on {host} no longer has a fault"),
             Event::RecorderDown => format!("the recorder on {host} is no longer missing"),
             Event::Drained => format!("host {host} is no longer drained"),

@@ -139,12 +139,13 @@ fn node(config: &Config, status: Result<&WholeStatus, &admin::AdminError>) -> Fi
             } else {
                 Verdict::Look
             };
-            Finding::new(
-                "node",
-                state.to_string(),
-                verdict,
-                "if the node has just started, wait; otherwise the other findings and `quorate status` give the cause",
-            )
+            let remedy = match state {
+                admin::NodeState::Draining => "run `quorate node undrain` when your work is done",
+                _ => {
+                    "if the node has just started, wait; otherwise the other findings and `quorate status` give the cause"
+                }
+            };
+            Finding::new("node", state.to_string(), verdict, remedy)
         }
         Err(error) => Finding::new(
             "node",

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use quorate_membership::health::of_sick;
-use quorate_node::admin::{Client, NodeState, Service};
+use quorate_node::admin::{AdminError, Client, NodeState, Service, WholeStatus};
 use quorate_protocol::log::{Act, NodeId};
 
 use crate::operator::OperatorKey;
@@ -14,24 +14,47 @@ use crate::{Exit, Failure};
 /// How often a node that drains is asked how far it is.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
+/// The usual advice for a stopped node is to ask another host, and would drain that host.
+fn status_before(socket: &Path) -> Result<WholeStatus, Failure> {
+    match Client::connect(socket) {
+        Err(error @ AdminError::NotRunning(_)) => Err(Failure::new(
+            Exit::Temporary,
+            error.to_string(),
+            "a stopped node serves no clients, and is not drained when it starts again. If the node is starting, wait; `quorate check` shows its state",
+        )),
+        client => Ok(client?.whole_status()?),
+    }
+}
+
+/// Returns whether the machine needs this host.
+fn warn_if_needed(status: &WholeStatus) -> bool {
+    let tolerance = status.survey().map(|survey| survey.tolerance);
+    let Some(tolerance) = tolerance.filter(|it| !it.may_fail.contains(&status.node)) else {
+        return false;
+    };
+    note(format!(
+        "warning: do not stop this host before `quorate wait` returns: {}",
+        tolerance.summary
+    ));
+    true
+}
+
 /// Returns when the others have the node's share.
 pub fn drain(socket: &Path, back_after: Option<Duration>, force: bool) -> Result<(), Failure> {
     let for_s = back_after.map(|after| after.as_secs().max(1));
-    let before = Client::connect(socket)?.whole_status()?;
+    let before = status_before(socket)?;
     Client::connect(socket)?.drain(for_s, force)?;
-    let tolerance = before.survey().map(|survey| survey.tolerance);
-    if let Some(tolerance) = tolerance.filter(|it| !it.may_fail.contains(&before.node)) {
-        note(format!(
-            "warning: do not stop this host before `quorate wait` returns: {}",
-            tolerance.summary
-        ));
-    }
+    let has_warned = warn_if_needed(&before);
     let others = Vec::from_iter(before.health.iter().filter(|it| it.host != before.node).cloned());
     of_sick(&others)
         .iter()
         .for_each(|ailment| note(format!("warning: {ailment}")));
     loop {
         let status = Client::connect(socket)?.whole_status()?;
+        // Another host may have drained at the same time.
+        if status.service == Service::Drained && !has_warned {
+            warn_if_needed(&status);
+        }
         match (status.service, back_after) {
             (Service::Draining, _) => std::thread::sleep(LOOK_EVERY),
             (Service::Drained, None) => {
@@ -54,7 +77,7 @@ pub fn drain(socket: &Path, back_after: Option<Duration>, force: bool) -> Result
 }
 
 pub fn undrain(socket: &Path) -> Result<(), Failure> {
-    let before = Client::connect(socket)?.whole_status()?;
+    let before = status_before(socket)?;
     Client::connect(socket)?.undrain()?;
     step(match before.service {
         Service::In => format!("{} was not drained\n", before.node),

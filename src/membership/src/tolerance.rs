@@ -170,7 +170,10 @@ pub(crate) fn tolerance(store: StoreKind, hosts: &[Standing]) -> Tolerance {
     let (spare_hosts, verdict) = match outage {
         Some(need) if may_go_on_unheard(hosts) => (
             -1,
-            format!("{}, unless the other hosts go on without this one", need.outage),
+            format!(
+                "{}, unless the hosts that do not answer still reach each other",
+                need.outage
+            ),
         ),
         Some(need) => (-1, need.outage.to_owned()),
         None if store == StoreKind::File => (

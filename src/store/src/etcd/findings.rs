@@ -7,8 +7,8 @@ use quorate_membership::survey::{BEHIND_ENTRIES, Blocked, StoreKind, Survey};
 use crate::{Finding, Verdict};
 
 /// What to do on a host that finds no quorum. A recovery comes last, because the other hosts may be running the guest.
-pub const RECONNECT: &str = "start the other hosts, or reconnect this one to them; if the keys have changed, run `quorate key change` here; \
-                             only if the others are lost for good, run `quorate db recover`";
+pub const RECONNECT: &str = "start the store members and hosts that are down, or reconnect this host to the others; if the keys have changed, \
+                             run `quorate key change` here; only if the other hosts are lost for good, run `quorate db recover`";
 
 /// What to do while a node replays the log.
 pub const REPLAY: &str =
@@ -100,7 +100,10 @@ fn of_verdict(survey: &Survey) -> Finding {
         ),
         _ if survey.store == StoreKind::File => (Verdict::Look, "`quorate db move` takes the machine to another store"),
         _ if survey.standings.len() < 2 => (Verdict::Look, "`quorate node add` adds a host"),
-        _ => (Verdict::Look, "join, start or repair the other hosts"),
+        _ => (
+            Verdict::Look,
+            "join, start, undrain or repair the hosts that this finding names",
+        ),
     };
     let about = if is_built_in { "store" } else { "hosts" };
     Finding::new(about, &survey.tolerance.summary, verdict, remedy)

@@ -166,7 +166,7 @@ fn a_host_that_hears_no_quorum_does_not_know_that_the_guest_is_paused() {
         (1..names.len()).for_each(|at| silence(&mut reports, at));
         member(&mut reports, 0).state = MemberState::NoQuorum;
         let (spare, _, summary) = verdict(reports);
-        assert_eq!((spare, summary.contains("unless the other hosts")), (-1, is_doubted));
+        assert_eq!((spare, summary.contains("unless the hosts")), (-1, is_doubted));
     }
 }
 

@@ -173,7 +173,7 @@ fn busy(cluster_extra: &'static str, program: Program) -> Busy {
     let (mut seconds, mut stored, mut windows) = (Vec::new(), BTreeMap::new(), Vec::new());
     let (mut before, mut since) = (first.executed, start);
     let has_checkpoints = cluster_extra != NEVER;
-    while start.elapsed() < TIME {
+    while since - start < TIME {
         if has_checkpoints && seconds.len() % CHECKPOINT_EVERY_S == 1 {
             lab.wish_checkpoint();
         }
@@ -181,7 +181,7 @@ fn busy(cluster_extra: &'static str, program: Program) -> Busy {
         let (now, at) = (status(), Instant::now());
         seconds.push((since, at, (now.executed - before) as f64));
         (before, since) = (now.executed, at);
-        if now.committed - first.committed >= WINDOW_APPENDS {
+        if now.committed - first.committed >= WINDOW_APPENDS || at - start >= TIME {
             windows.push([now.append_p50_us, now.append_p99_us]);
         }
         for snapshots in statuses(&lab).into_iter().map(|status| status.snapshots) {
@@ -202,7 +202,7 @@ fn busy(cluster_extra: &'static str, program: Program) -> Busy {
     drop(conversation.finish());
     let [append_p50_us, append_p99_us] = [0, 1].map(|percentile| {
         let highest = windows.iter().map(|window| window[percentile]).max();
-        highest.expect("the client's messages fill a window") as f64
+        highest.expect("the last second has one") as f64
     });
     Busy {
         seconds: seconds.collect(),

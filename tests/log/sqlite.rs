@@ -168,6 +168,11 @@ async fn the_write_ahead_log_shrinks_when_a_reader_has_gone() {
     crate::etcd::append(&log, 2..=41, 1 << 20).await;
     assert!(mib() >= 40);
     drop(reader);
-    crate::etcd::append(&log, 42..=60, 100).await;
-    assert!(mib() <= 16, "{} MiB", mib());
+    // Another thread may be copying the 40 MiB into the database. Only an append after that copy can truncate the file.
+    let (start, mut index) = (std::time::Instant::now(), 42);
+    while mib() > 16 {
+        assert!(start.elapsed() < harness::lab::TIMEOUT, "{} MiB", mib());
+        crate::etcd::append(&log, index..=index, 100).await;
+        index += 1;
+    }
 }

@@ -228,6 +228,12 @@ fn without_a_node_the_admin_commands_are_75() {
             &["admin.sock", "no node is running", "quorate run"],
         );
     }
+    fails(
+        folder.path(),
+        &["status", "--config", "node.toml"],
+        75,
+        &["--from-database"],
+    );
     assert!(!folder.path().join("x.pcapng").exists());
 }
 

@@ -192,12 +192,17 @@ fn status_calls_no_store_slow_that_has_no_quorum() {
     }
     lab.wait("a commit on a silent host to hang", || {
         let status = lab.json(2, "status");
+        let report = lab.whole_status(2).and_then(|it| it.reports[0].node.clone());
         status["tolerance"]["summary"].to_string().contains("no quorum")
             && status["health"][0]["fitness"] == "silent"
-            && status["hosts"][0]["slow"].to_string().contains("store")
+            && report.is_some_and(|it| it.vitals.commit_ms >= 1000)
     });
     let said = lab.prints(2, &["status"]);
     assert!(!said.contains("store is slow"), "{said}");
+    let status = lab.json(2, "status");
+    for key in ["hosts", "health"] {
+        assert!(!status[key].to_string().contains(r#""store""#), "{}", status[key]);
+    }
 }
 
 fn third_host_goes_on(mut lab: Lab, settings: &str) {

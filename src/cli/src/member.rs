@@ -158,7 +158,7 @@ pub(super) fn as_json(site: &Site) -> Result<serde_json::Value, Failure> {
         machine: &site.machine,
         store_members: MemberStatus::all_of(survey),
         tolerance: &survey.tolerance,
-        hosts: HostCondition::of_all(&survey.health, &survey.reports),
+        hosts: HostCondition::of_all(&survey.health, &survey.reports, &survey.standings),
         health: crate::health::keys(&survey.health),
     }))
 }

@@ -14,12 +14,12 @@ use quorate_guest::settings::Config;
 use quorate_guest::state::GuestView;
 use quorate_manage::install::check_restored;
 use quorate_manage::running::{show_checkpoint, show_checkpoints};
-use quorate_membership::health::Part;
 use quorate_membership::report::Replay;
-use quorate_membership::tolerance::{Tolerance, has_store};
+use quorate_membership::tolerance::Tolerance;
 use quorate_node::admin::probes::PathStatus;
 use quorate_node::admin::{
-    EvictedNode, NodeRole, NodeState, NodeStatus, PeerStatus, Process, StoppedMachine, WholeStatus, word,
+    AdminError, Client, EvictedNode, NodeRole, NodeState, NodeStatus, PeerStatus, Process, StoppedMachine, WholeStatus,
+    word,
 };
 use quorate_node::load::HostCondition;
 use quorate_protocol::log::AgreedTime;
@@ -63,7 +63,17 @@ pub(super) fn status(arguments: &StatusArgs, config: impl FnOnce() -> Result<Con
     if arguments.from_database || arguments.store.is_named() {
         return database::from_database(arguments, config);
     }
-    let mut status = arguments.socket.connect(config)?.whole_status()?;
+    let mut status = match Client::connect(&arguments.socket.path(config)?) {
+        Err(error @ AdminError::NotRunning(_)) => {
+            let stopped = Failure::from(error);
+            let fix = format!(
+                "{}. `quorate status --from-database` shows the other nodes",
+                stopped.fix()
+            );
+            return Err(Failure::new(stopped.exit, stopped.what(), fix));
+        }
+        client => client?.whole_status()?,
+    };
     if arguments.json {
         return print_json(&Judged::of(status));
     }
@@ -75,18 +85,13 @@ pub(super) fn status(arguments: &StatusArgs, config: impl FnOnce() -> Result<Con
     );
     // A node of release 0.3.0 has no verdict, and a host whose datagrams do not arrive is in none.
     let is_judged = |name: &String| health.iter().any(|it| it.host == *name && it.vitals.is_some());
-    let mut others = Vec::from_iter(hosts.into_iter().filter(|it| !is_judged(&it.node)));
-    if survey.as_ref().is_some_and(|it| !has_store(&it.standings)) {
-        for host in &mut others {
-            host.slow.retain(|slow| slow.part != Part::Store);
-        }
-    }
+    let others = Vec::from_iter(hosts.into_iter().filter(|it| !is_judged(&it.node)));
     let waits = status
         .waits
         .as_ref()
         .filter(|_| status.behind.is_none())
         .map(|what| format!("The node is {what}.\n"));
-    let health = waits.unwrap_or_default() + &crate::health::show(survey.as_ref().map_or(&health, |it| &it.health));
+    let health = waits.unwrap_or_default() + &crate::health::show(&health);
     let members = survey.as_ref().map(super::member::show).unwrap_or_default();
     // The rows below tell what the guest did last, which looks harmless during an outage.
     let outage = survey.iter().map(|it| &it.tolerance).find(|it| it.spare_hosts < 0);

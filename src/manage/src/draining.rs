@@ -14,7 +14,7 @@ use crate::{Exit, Failure};
 /// How often a node that drains is asked how far it is.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
-/// The usual advice for a stopped node is to ask another host, and would drain that host.
+/// The usual advice for a stopped node is to start it, which is of no use to an operator who wants the node out of service.
 fn status_before(socket: &Path) -> Result<WholeStatus, Failure> {
     match Client::connect(socket) {
         Err(error @ AdminError::NotRunning(_)) => Err(Failure::new(

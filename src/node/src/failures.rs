@@ -26,9 +26,8 @@ impl From<AdminError> for Failure {
             AdminError::NotRunning(_) => Failure::new(
                 Exit::Temporary,
                 what,
-                "run this command on another host, or start the node with `systemctl start quorate@MACHINE`, where MACHINE is the machine's name. \
-                 If the node has been started, the journal says what the node waits for. Without the package, use `quorate run` and --socket. \
-                 `quorate status --from-database` shows the other nodes",
+                "start the node with `systemctl start quorate@MACHINE`, where MACHINE is the machine's name. \
+                 If the node has been started, the journal says what the node waits for. Without the package, use `quorate run` and --socket",
             ),
             AdminError::Io { error, .. } if error.kind() == std::io::ErrorKind::ConnectionReset => Failure::io(
                 error,

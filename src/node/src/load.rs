@@ -4,6 +4,8 @@ use quorate_host::writes::Rate;
 pub use quorate_membership::health::Part;
 use quorate_membership::health::{Fitness, HostHealth, Vitals, judge_alone};
 use quorate_membership::report::HostReport;
+use quorate_membership::survey::excuse;
+use quorate_membership::tolerance::Standing;
 use serde::{Deserialize, Serialize};
 
 /// An ailment in words.
@@ -66,7 +68,7 @@ impl HostVerdict {
 impl HostCondition {
     /// Those of the hosts that a monitor hears, and of those whose nodes have reported.
     #[must_use]
-    pub fn of_all(health: &[HostHealth], reports: &[HostReport]) -> Vec<HostCondition> {
+    pub fn of_all(health: &[HostHealth], reports: &[HostReport], standings: &[Standing]) -> Vec<HostCondition> {
         let mut hosts = Vec::from_iter(health.iter().filter_map(HostCondition::of));
         // A member of release 0.3.0 has no monitor, and UDP may not pass.
         for HostReport { host, node, .. } in reports {
@@ -76,7 +78,9 @@ impl HostCondition {
                     node: Some(node.vitals.clone()),
                     ..Vitals::default()
                 };
-                hosts.extend(HostCondition::of(&judge_alone(host, vitals)));
+                let mut health = judge_alone(host, vitals);
+                excuse(&mut health, standings);
+                hosts.extend(HostCondition::of(&health));
             }
         }
         hosts

@@ -63,12 +63,7 @@ impl Survey {
         for trouble in guest.iter().filter(|it| matches!(it, GuestTrouble::ServiceDown { .. })) {
             tolerance.summary = format!("{trouble}; {}", tolerance.summary);
         }
-        // A commit then waits for the missing members, and no disk or link is to blame.
-        if !has_store(&standings) {
-            for host in &mut health {
-                host.ailments.retain(|it| !matches!(it, Ailment::SlowStore { .. }));
-            }
-        }
+        health.iter_mut().for_each(|host| excuse(host, &standings));
         Survey {
             tolerance,
             guest,
@@ -183,5 +178,13 @@ impl Survey {
             host.blocked.retain(|path| !path.is_of_nodes);
         }
         hosts
+    }
+}
+
+/// Drops the ailments of `host` that only follow from an outage. While the store is out, a commit waits for the missing members, and no
+/// disk or link is to blame.
+pub fn excuse(host: &mut HostHealth, standings: &[Standing]) {
+    if !has_store(standings) {
+        host.ailments.retain(|it| !matches!(it, Ailment::SlowStore { .. }));
     }
 }

@@ -31,7 +31,6 @@ pub(super) fn whole_status<L: Log>(node: &Node<L>) -> WholeStatus {
     let (own, guest) = (status(node, &reports), node.guest_view());
     let mut whole = WholeStatus {
         paths: node.paths(),
-        hosts: HostCondition::of_all(&node.hosts.health, &reports),
         health: node.hosts.health.clone(),
         reports,
         usage: Some(node.executor.meter.get().usage),
@@ -40,7 +39,12 @@ pub(super) fn whole_status<L: Log>(node: &Node<L>) -> WholeStatus {
         replay: node.replaying.get(),
         ..own
     };
-    whole.store_members = whole.survey().as_ref().map_or(Vec::new(), MemberStatus::all_of);
+    let mut standings = Vec::new();
+    if let Some(survey) = whole.survey() {
+        whole.store_members = MemberStatus::all_of(&survey);
+        (whole.health, standings) = (survey.health, survey.standings);
+    }
+    whole.hosts = HostCondition::of_all(&whole.health, &whole.reports, &standings);
     whole
 }
 

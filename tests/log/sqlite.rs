@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate::log::{Appended, Entry, Index, Log, LogError, Term};
-use quorate::store::{Migrated, Missing, SCHEMA_VERSION, check, migrate, open};
+use quorate::store::{Migrated, Missing, SCHEMA_VERSION, Store, check, migrate, open};
 
 use crate::suite::{self, Place, TIMEOUT, row};
 
@@ -168,11 +168,9 @@ async fn the_write_ahead_log_shrinks_when_a_reader_has_gone() {
     crate::etcd::append(&log, 2..=41, 1 << 20).await;
     assert!(mib() >= 40);
     drop(reader);
-    // Another thread may be copying the 40 MiB into the database. Only an append after that copy can truncate the file.
-    let (start, mut index) = (std::time::Instant::now(), 42);
-    while mib() > 16 {
-        assert!(start.elapsed() < harness::lab::TIMEOUT, "{} MiB", mib());
-        crate::etcd::append(&log, index..=index, 100).await;
-        index += 1;
-    }
+    // Only an append after the copy into the database can truncate the file. The thread that copies also lists the checkpoints.
+    crate::etcd::append(&log, 42..=42, 100).await;
+    log.agreed().await.unwrap();
+    crate::etcd::append(&log, 43..=60, 100).await;
+    assert!(mib() <= 16, "{} MiB", mib());
 }

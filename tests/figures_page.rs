@@ -213,3 +213,11 @@ fn the_catalogue_is_well_formed_and_names_groups_that_exist() {
         );
     }
 }
+
+#[test]
+fn the_readme_introduces_the_published_cost() {
+    let key = "default_serving_pgbench_one_node_over_host";
+    let (_, share) = published_figures().into_iter().find(|it| it.0 == key).unwrap();
+    assert!(include_str!("../README.md").contains("about a ninth of the throughput"));
+    assert_eq!(share.recip().round(), 9.0, "reword the README's second paragraph");
+}

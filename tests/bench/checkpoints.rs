@@ -23,8 +23,6 @@ const TIME: Duration = Duration::from_secs(30);
 /// The benchmark asks for checkpoints, because none need be due in that time.
 const CHECKPOINT_EVERY_S: usize = 10;
 const ROUNDS: usize = 3;
-/// A node's percentiles are of so many of its last appends.
-const WINDOW_APPENDS: u64 = 4096;
 /// A client makes all releases append equally often. Otherwise their windows cover different times, with or without the node's start.
 const MESSAGE_EVERY: Duration = Duration::from_millis(5);
 const MESSAGE_BYTES: usize = 64;
@@ -181,7 +179,7 @@ fn busy(cluster_extra: &'static str, program: Program) -> Busy {
         let (now, at) = (status(), Instant::now());
         seconds.push((since, at, (now.executed - before) as f64));
         (before, since) = (now.executed, at);
-        if now.committed - first.committed >= WINDOW_APPENDS || at - start >= TIME {
+        if now.committed - first.committed >= quorate_node::admin::PERCENTILE_SAMPLES as u64 || at - start >= TIME {
             windows.push([now.append_p50_us, now.append_p99_us]);
         }
         for snapshots in statuses(&lab).into_iter().map(|status| status.snapshots) {

@@ -282,3 +282,18 @@ pub fn measure_probes(figures: &mut Figures) {
         round.add("probes_idle_cpu_ratio", with / without);
     });
 }
+
+/// Runs a bash `script` in the guest, and discards what the script prints.
+pub fn run_script(script: &str) {
+    in_default_guest(&format!("bash <<'END' >/dev/null 2>&1\n{script}\nEND"));
+}
+
+/// How long a client waits for [`run_script`], without its login.
+pub fn time_script(script: &str) -> Duration {
+    let [whole, login] = [script, "true"].map(|script| {
+        let start = Instant::now();
+        run_script(script);
+        start.elapsed()
+    });
+    whole.saturating_sub(login)
+}

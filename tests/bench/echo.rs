@@ -6,6 +6,7 @@ use harness::lab::{Lab, Setup, StoreKind, guest};
 use quorate::demo::client::{Conversation, Pace};
 
 use crate::over_release::Program;
+use crate::throughput::start;
 use crate::turns::{Turn, in_turns};
 use crate::{Figures, apart, key, latest, setups};
 
@@ -54,10 +55,6 @@ pub fn measure(figures: &mut Figures) {
 /// The figures of a new cluster, through a follower.
 pub fn on(setup: &Setup, figures: &mut Figures) {
     record(figures, setup.store, &converse(&start(setup), Ingress::Follower));
-}
-
-fn start(setup: &Setup) -> Lab {
-    Lab::start(setup).expect("the benchmarks need root and PostgreSQL")
 }
 
 fn converse(lab: &Lab, ingress: Ingress) -> Times {

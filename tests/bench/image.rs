@@ -1,7 +1,7 @@
 //! How fast the guest of the default installation reads its image, over the same with another build. The host has the image in its cache.
 
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use harness::lab::guests::debian_on;
 use harness::lab::{GuestKind, Setup};
@@ -36,15 +36,10 @@ fn rounds(turn: &Turn, program: Option<PathBuf>, image: &Path) -> Vec<[Duration;
         program,
         ..Setup::default_installation()
     });
-    let run = |command: &str| {
-        let start = Instant::now();
-        harness::lab::guests::in_default_guest(command);
-        start.elapsed()
-    };
     let round = |_| {
         turn.pass();
         READS.map(|(_, options)| {
-            run(&format!("dd if=/dev/vdb of=/dev/null iflag=direct {options}")).saturating_sub(run("true"))
+            default_installation::time_script(&format!("dd if=/dev/vdb of=/dev/null iflag=direct {options}"))
         })
     };
     let rounds = (0..ROUNDS).map(round).collect();

@@ -6,7 +6,7 @@ use harness::lab::guests::{built_with, in_default_guest};
 use harness::lab::{LATEST_RELEASE, Lab, Setup, StoreKind};
 
 use crate::Figures;
-use crate::default_installation::{Booted, finish, start};
+use crate::default_installation::{Booted, finish, run_script, start};
 use crate::native::{Programs, geometric_mean};
 use crate::spent::Spent;
 use crate::turns::{Turn, in_turns, median_ratio};
@@ -25,7 +25,7 @@ pub fn seconds(lab: &Lab, programs: &Programs, (turn, rounds): (&Turn, usize)) -
     let round = |command: &str| {
         turn.pass();
         let before = Spent::by(lab);
-        in_default_guest(&format!("bash <<'END' >/dev/null 2>&1\n{command}\nEND"));
+        run_script(command);
         (Spent::by(lab) - before).executor_s
     };
     let work = |(_, command): &(&str, &str)| (0..rounds).map(|_| round(command)).collect();

@@ -114,11 +114,6 @@ fn restart(Written { lab, confirmed_s, .. }: &mut Written) -> Measured {
 
 /// `None`: the process has ended.
 pub fn peak_mb_of(pid: u32) -> Option<f64> {
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
-    let mb = |key: &str| {
-        let line = status.lines().find_map(|line| line.strip_prefix(key))?;
-        Some(line.split_whitespace().next()?.parse::<f64>().ok()? / 1024.0)
-    };
-    // The only shared memory is the engine's code. The kernel counts it twice, because it is mapped twice.
-    Some(mb("VmHWM:")? - mb("RssShmem:")? / 2.0)
+    let bytes = quorate_host::child::memory_bytes(format!("/proc/{pid}/status").as_ref(), &["VmHWM"])?;
+    Some(bytes as f64 / f64::from(1 << 20))
 }

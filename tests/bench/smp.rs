@@ -16,7 +16,7 @@ pub struct Work {
     pub name: &'static str,
     command: &'static str,
     /// How many of them run side by side.
-    count: usize,
+    pub count: usize,
     /// About what a host executes of it in 10 ms. A node grants that, so the guest has as many timer interrupts as on a node.
     step_ticks: u64,
     /// Whether the processors run it in phases, not in turns.
@@ -24,9 +24,10 @@ pub struct Work {
 }
 
 impl Work {
-    /// The shell command that runs all of them.
-    pub fn whole(&self) -> String {
-        side_by_side(self.count, self)
+    /// The shell command that runs `count` of them.
+    pub fn side_by_side(&self, count: usize) -> String {
+        let jobs = format!("({}) & all+=\" $!\"; ", self.command).repeat(count);
+        jobs + "for job in $all; do wait $job || exit; done"
     }
 }
 
@@ -120,14 +121,9 @@ fn prepared(board: &str, architecture: &str, cpus: u8) -> Shell {
     guest
 }
 
-fn side_by_side(count: usize, work: &Work) -> String {
-    let jobs = format!("({}) & all+=\" $!\"; ", work.command).repeat(count);
-    jobs + "for job in $all; do wait $job || exit; done"
-}
-
 /// Seconds with one processor and with two; for a parallel work also with two guests.
 fn round(work: &Work, [one, two, twin]: &mut [Shell; 3]) -> Vec<f64> {
-    let (whole, half) = (work.whole(), side_by_side(work.count / 2, work));
+    let (whole, half) = (work.side_by_side(work.count), work.side_by_side(work.count / 2));
     match work.is_parallel {
         true => vec![
             at_once(one, None, &whole),

@@ -2,12 +2,10 @@
 //!
 //! What a second processor gains depends on the host's second core. Two builds that take turns meet the same host.
 
-use std::time::Instant;
-
-use harness::lab::guests::{built_with, in_default_guest};
+use harness::lab::guests::built_with;
 use harness::lab::{Setup, StoreKind};
 
-use crate::default_installation::{Booted, finish, start};
+use crate::default_installation::{Booted, finish, run_script, start, time_script};
 use crate::native::PREPARE;
 use crate::over_release::Program;
 use crate::smp::{SERVER, WORKS};
@@ -37,17 +35,12 @@ fn seconds(booted: &Booted, program: Program, turn: &Turn) -> [[f64; ROUNDS]; 4]
         ..booted.setup(StoreKind::BuiltIn)
     };
     let lab = start(&setup.with_release(program));
-    let run = |command: &str| {
-        let start = Instant::now();
-        in_default_guest(&format!("bash <<'END' >/dev/null 2>&1\n{command}\nEND"));
-        start.elapsed()
-    };
-    run(&format!("tar -xf /dev/vdb && {PREPARE} && sync"));
-    run(SERVER);
+    run_script(&format!("tar -xf /dev/vdb && {PREPARE} && sync"));
+    run_script(SERVER);
     let all = WORKS.each_ref().map(|work| {
         [(); ROUNDS].map(|()| {
             turn.pass();
-            run(&work.whole()).saturating_sub(run("true")).as_secs_f64()
+            time_script(&work.side_by_side(work.count)).as_secs_f64()
         })
     });
     finish(&lab);

@@ -4,7 +4,7 @@
 use std::fs;
 use std::io;
 use std::os::fd::RawFd;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// The process ids of this node's executors, but for those that it is ending.
@@ -19,6 +19,29 @@ pub fn proc_files(name: &str) -> Vec<PathBuf> {
     let ids = Vec::from_iter(executors().iter().map(u32::to_string));
     let all = ["self".to_owned()].into_iter().chain(ids);
     all.map(|id| format!("/proc/{id}/{name}").into()).collect()
+}
+
+/// The sum of these sizes in the `status` file of a process, in bytes. `None`: the process has ended.
+///
+/// The sizes must include `RssShmem`. The only shared memory is the engine's code, which is mapped twice and counts once here.
+#[must_use]
+pub fn memory_bytes(status: &Path, sizes: &[&str]) -> Option<u64> {
+    let text = fs::read_to_string(status).ok()?;
+    let kib = |size: &str| -> Option<u64> {
+        let rest = text
+            .lines()
+            .find_map(|line| line.strip_prefix(size)?.strip_prefix(':'))?;
+        rest.split_whitespace().next()?.parse().ok()
+    };
+    let sum: Option<u64> = sizes.iter().copied().map(kib).sum();
+    Some(sum?.saturating_sub(kib("RssShmem")? / 2) << 10)
+}
+
+/// [`memory_bytes`] of this process and its executors together.
+#[must_use]
+pub fn own_memory_bytes(sizes: &[&str]) -> u64 {
+    let files = proc_files("status");
+    files.iter().filter_map(|file| memory_bytes(file, sizes)).sum()
 }
 
 /// Closes all but the standard streams, whatever has started the node. Call this before the process opens anything.

@@ -51,7 +51,7 @@ pub use server::AdminServer;
 pub use settings::SettingsStatus;
 pub use status::Status;
 #[doc(hidden)]
-pub use status::WholeStatus;
+pub use status::{PERCENTILE_SAMPLES, WholeStatus};
 pub use upgrade::{Process, ProposalStatus, TriedStatus, UpgradeStatus};
 
 // Names of release 0.2.0.

@@ -17,6 +17,9 @@ use super::{
 use crate::load::HostCondition;
 use crate::peers::PeerCounters;
 
+/// The percentiles of a status cover this many of the last round trips: a few seconds of a busy log.
+pub const PERCENTILE_SAMPLES: usize = 4096;
+
 successor! {
     /// How a node is.
     struct Status {

@@ -83,7 +83,7 @@ impl Collected {
             Some(Unit::Seconds),
             seconds(status.uptime_ms),
         )?;
-        let memory = resident_bytes();
+        let memory = quorate_host::child::own_memory_bytes(&["VmRSS"]);
         gauge(
             to,
             "memory",
@@ -372,20 +372,6 @@ impl Collected {
         let drops = drops.map(|(reason, count)| ([("reason", reason.as_str())], *count));
         counters(to, "drops", "Frames dropped, by detailed reason", drops)
     }
-}
-
-/// Memory that this process and its executor have of the host; 0 if that cannot be read.
-fn resident_bytes() -> u64 {
-    let files = quorate_host::child::proc_files("status");
-    let part = |key| {
-        files
-            .iter()
-            .filter_map(|file| kibibytes(file.to_str()?, key))
-            .sum::<u64>()
-            * 1024
-    };
-    // The only shared memory is the engine's code, which is mapped twice.
-    part("VmRSS:").saturating_sub(part("RssShmem:") / 2)
 }
 
 /// The line `key` of a file of proc(5) that has sizes in "kB".

@@ -6,23 +6,20 @@ use std::net::IpAddr;
 use quorate_protocol::log::{AgreedTime, Entry, Index, LogError, Term};
 use quorate_protocol::replica::LogRequest;
 
-use crate::admin::{DiskStatus, MemoryStatus};
+use crate::admin::{DiskStatus, MemoryStatus, PERCENTILE_SAMPLES};
 use crate::metrics::{Durations, observe};
 use crate::node::executor::Report;
-
-/// Round trips kept for percentiles: a few seconds of a busy log.
-const SAMPLES_MAX: usize = 4096;
 
 /// So many wrong addresses of the guest are logged: one that forwards packets has any number.
 const WRONG_SOURCES_MAX: usize = 8;
 
-/// The last [`SAMPLES_MAX`] durations, in nanoseconds.
+/// The last [`PERCENTILE_SAMPLES`] durations, in nanoseconds.
 #[derive(Debug, Default)]
 pub(super) struct Samples(VecDeque<u64>);
 
 impl Samples {
     pub(super) fn record(&mut self, ns: u64) {
-        if self.0.len() == SAMPLES_MAX {
+        if self.0.len() == PERCENTILE_SAMPLES {
             self.0.pop_front();
         }
         self.0.push_back(ns);
@@ -184,11 +181,11 @@ mod tests {
     fn percentiles_are_of_the_newest_samples() {
         let mut samples = Samples::default();
         assert_eq!(samples.percentile_us(50), None);
-        for value in 0..SAMPLES_MAX as u64 + 100 {
+        for value in 0..PERCENTILE_SAMPLES as u64 + 100 {
             samples.record(value * 1000);
         }
         assert_eq!(samples.percentile_us(0), Some(100), "the oldest hundred are gone");
-        assert_eq!(samples.percentile_us(100), Some(SAMPLES_MAX as u64 + 99));
+        assert_eq!(samples.percentile_us(100), Some(PERCENTILE_SAMPLES as u64 + 99));
         let middle = samples.percentile_us(50).unwrap();
         assert!((2146..=2148).contains(&middle), "{middle}");
     }

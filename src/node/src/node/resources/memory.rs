@@ -12,10 +12,7 @@ pub(super) fn of_this_process() -> Option<Room> {
 
 /// The memory of this process and its executor that is not backed by a file.
 pub(super) fn resident_bytes() -> u64 {
-    let files = quorate_host::child::proc_files("status");
-    let part = |name| files.iter().filter_map(|file| number(file, name)).sum::<u64>() << 10;
-    // The only shared memory is the engine's code, which is mapped twice.
-    part("RssAnon:") + part("RssShmem:") / 2
+    quorate_host::child::own_memory_bytes(&["RssAnon", "RssShmem"])
 }
 
 /// The swap space that the host has left, and that this process may use of it.

@@ -102,6 +102,7 @@ const GROUPS: &[(&str, Group)] = &[
     ("portable", portable::measure),
     ("serving", serving::measure),
     ("serving_single", serving::measure_single),
+    ("serving_vcpus", serving::measure_vcpus),
     ("serving_held_out", serving::measure_held_out),
     ("serving_latest", serving::measure_beside_latest),
     ("requests", serving::requests::measure),

@@ -7,6 +7,7 @@ mod sides;
 use std::time::Duration;
 
 use crate::spent::Spent;
+use crate::turns::{Turn, in_turns};
 use crate::{Figures, apart};
 use sides::{Guests, Running, Side};
 
@@ -77,7 +78,11 @@ pub fn measure(figures: &mut Figures) {
 
 /// One node, which has the host's cores for itself.
 pub fn measure_single(figures: &mut Figures) {
-    compare(figures, "serving_single", &LOADS, &[MANY, 1], &[OVER_QEMU, SECOND_VCPU]);
+    compare(figures, "serving_single", &LOADS, &[MANY, 1], &[OVER_QEMU]);
+}
+
+pub fn measure_vcpus(figures: &mut Figures) {
+    compare(figures, "serving_vcpus", &LOADS, &[MANY], &[SECOND_VCPU]);
 }
 
 pub fn measure_beside_latest(figures: &mut Figures) {
@@ -118,19 +123,32 @@ fn compare(figures: &mut Figures, group: &str, loads: &[Load], connections: &[u3
     );
     let guests = Guests::new(&sides);
     let is_bridged = |load: &Load| matches!(load.1, Work::Router(_));
+    let on_side = |side: Side, loads: &[Load], round: &mut Figures, turn: Option<&Turn>| {
+        let connections = if side == Side::Release { &[MANY] } else { connections };
+        let mut running = guests.start(side, is_bridged(&loads[0]));
+        for load in loads {
+            let prefix = format!("{group}_{}_{}", load.0, side.name());
+            serve(round, &prefix, (&mut running, turn), *load, connections);
+        }
+        running.finish();
+    };
     let measure = |round: &mut Figures| {
         for loads in loads.chunk_by(|one, other| is_bridged(one) == is_bridged(other)) {
-            for side in &sides {
-                let is_only_for_ratio = [Side::Release, Side::TwoVcpus].contains(side);
-                let connections = if is_only_for_ratio { &[MANY] } else { connections };
-                apart(|| {
-                    let mut running = guests.start(*side, is_bridged(&loads[0]));
-                    for load in loads {
-                        let prefix = format!("{group}_{}_{}", load.0, side.name());
-                        serve(round, &prefix, &mut running, *load, connections);
-                    }
-                    running.finish();
-                });
+            // These sides differ by less than the host's speed changes within a minute, and the worst load is guarded.
+            if let [one, two @ Side::TwoVcpus] = sides[..] {
+                let of = |side: Side, turn: &Turn| {
+                    let mut measured = Figures::default();
+                    on_side(side, loads, &mut measured, Some(turn));
+                    measured
+                };
+                let both = in_turns([&|turn| of(one, turn), &|turn| of(two, turn)]);
+                for (key, value) in both.iter().flat_map(Figures::all) {
+                    round.add(key, *value);
+                }
+            } else {
+                for side in &sides {
+                    apart(|| on_side(*side, loads, round, None));
+                }
             }
         }
     };
@@ -161,7 +179,13 @@ fn compare(figures: &mut Figures, group: &str, loads: &[Load], connections: &[u3
     });
 }
 
-fn serve(round: &mut Figures, prefix: &str, running: &mut Running, (name, work): Load, connections: &[u32]) {
+fn serve(
+    round: &mut Figures,
+    prefix: &str,
+    (running, turn): (&mut Running, Option<&Turn>),
+    (name, work): Load,
+    connections: &[u32],
+) {
     match work {
         Work::Server(server, port) => running.start_server(server, port),
         Work::Router(_) => router::connect(running),
@@ -176,8 +200,10 @@ fn serve(round: &mut Figures, prefix: &str, running: &mut Running, (name, work):
     for &count in connections {
         let [settle, time] = TIMES_S[usize::from(count == MANY)].map(Duration::from_secs);
         let (settled, _) = ask(count, settle, 0.0);
+        turn.inspect(|it| it.pass());
         println!("  {prefix}_{count} begins");
         let (served, spent) = ask(count, time, settled.per_s);
+        turn.inspect(|it| it.pass());
         let Spent {
             all_s,
             executor_s,

@@ -228,12 +228,14 @@ fn without_a_node_the_admin_commands_are_75() {
             &["admin.sock", "no node is running", "quorate run"],
         );
     }
-    fails(
-        folder.path(),
-        &["status", "--config", "node.toml"],
-        75,
-        &["--from-database"],
-    );
+    for (command, advice) in [
+        (&["status"][..], "--from-database"),
+        (&["node", "list"], "--from-database"),
+        (&["node", "undrain"], "systemctl start"),
+    ] {
+        let arguments = [command, &["--config", "node.toml"]].concat();
+        fails(folder.path(), &arguments, 75, &[advice]);
+    }
     assert!(!folder.path().join("x.pcapng").exists());
 }
 

@@ -185,8 +185,9 @@ fn rows(lab: &Lab, index: usize, table: &str) -> i64 {
 }
 
 #[test]
-fn status_calls_no_store_slow_that_has_no_quorum() {
+fn status_makes_no_stale_claim_without_a_quorum() {
     let Some(lab) = start("") else { return };
+    let (sequencer, follower) = (lab.sequencer(), lab.follower(None));
     for host in [0, 1] {
         harness::shell::sh(&format!("kill {}", lab.cluster.member_pid(host).unwrap()));
     }
@@ -203,6 +204,12 @@ fn status_calls_no_store_slow_that_has_no_quorum() {
     for key in ["hosts", "health"] {
         assert!(!status[key].to_string().contains(r#""store""#), "{}", status[key]);
     }
+    lab.wait("the follower to miss the store", || {
+        lab.json(follower, "status")["store_available"] == false
+    });
+    let status = lab.json(follower, "status");
+    assert_ne!(status["nodes"][sequencer]["role"], "follower");
+    assert!(status["write_us"].is_null(), "{status}");
 }
 
 fn third_host_goes_on(mut lab: Lab, settings: &str) {

@@ -79,7 +79,7 @@ pub(super) fn node(command: &NodeCommand, own: &Result<PathBuf, Failure>) -> Res
         NodeCommand::Remove(arguments) => nodes::remove(arguments, file),
         NodeCommand::Readdress(arguments) => readdress(arguments, &own.clone()?),
         NodeCommand::List { socket, json } => {
-            let nodes = socket.connect(config)?.whole_status()?.nodes;
+            let nodes = crate::status::of_node(&socket.path(config)?)?.nodes;
             if *json {
                 return print_json(&nodes);
             }

@@ -6,6 +6,7 @@ mod guest;
 use std::fmt::Write as _;
 use std::io::{self, IsTerminal};
 use std::mem::take;
+use std::path::Path;
 
 use clap::Args;
 use comfy_table::Table;
@@ -63,17 +64,7 @@ pub(super) fn status(arguments: &StatusArgs, config: impl FnOnce() -> Result<Con
     if arguments.from_database || arguments.store.is_named() {
         return database::from_database(arguments, config);
     }
-    let mut status = match Client::connect(&arguments.socket.path(config)?) {
-        Err(error @ AdminError::NotRunning(_)) => {
-            let stopped = Failure::from(error);
-            let fix = format!(
-                "{}. `quorate status --from-database` shows the other nodes",
-                stopped.fix()
-            );
-            return Err(Failure::new(stopped.exit, stopped.what(), fix));
-        }
-        client => client?.whole_status()?,
-    };
+    let mut status = of_node(&arguments.socket.path(config)?)?;
     if arguments.json {
         return print_json(&Judged::of(status));
     }
@@ -107,6 +98,22 @@ pub(super) fn status(arguments: &StatusArgs, config: impl FnOnce() -> Result<Con
         )
         .as_bytes(),
     )
+}
+
+/// For a command that shows all nodes, which the database can show too.
+pub(super) fn of_node(socket: &Path) -> Result<WholeStatus, Failure> {
+    match Client::connect(socket) {
+        Err(error @ AdminError::NotRunning(_)) => {
+            let stopped = Failure::from(error);
+            let others = "`quorate status --from-database` shows the other nodes";
+            Err(Failure::new(
+                stopped.exit,
+                stopped.what(),
+                format!("{}. {others}", stopped.fix()),
+            ))
+        }
+        client => Ok(client?.whole_status()?),
+    }
 }
 
 #[derive(Serialize)]

@@ -77,7 +77,7 @@ pub fn drain(socket: &Path, back_after: Option<Duration>, force: bool) -> Result
 }
 
 pub fn undrain(socket: &Path) -> Result<(), Failure> {
-    let before = status_before(socket)?;
+    let before = Client::connect(socket)?.whole_status()?;
     Client::connect(socket)?.undrain()?;
     step(match before.service {
         Service::In => format!("{} was not drained\n", before.node),

@@ -27,7 +27,7 @@ impl From<AdminError> for Failure {
                 Exit::Temporary,
                 what,
                 "start the node with `systemctl start quorate@MACHINE`, where MACHINE is the machine's name. \
-                 If the node has been started, the journal says what the node waits for. Without the package, use `quorate run` and --socket",
+                 If the node has been started, the journal says what the node waits for. On a host without systemd, start the node with `quorate run`",
             ),
             AdminError::Io { error, .. } if error.kind() == std::io::ErrorKind::ConnectionReset => Failure::io(
                 error,

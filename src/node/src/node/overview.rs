@@ -92,7 +92,7 @@ fn status<L: Log>(node: &Node<L>, reports: &[HostReport]) -> WholeStatus {
         append_p50_us: statistics.append_ns.percentile_us(50).unwrap_or_default(),
         append_p99_us: statistics.append_ns.percentile_us(99).unwrap_or_default(),
         append_depth: node.replica.depth(),
-        write_us: node.replica.write_us(),
+        write_us: node.replica.write_us().filter(|_| statistics.last_log_error.is_none()),
         longest_entry_us: statistics.longest_ns / 1000,
         snapshots: snapshots(statistics),
         statements: statistics.statements,
@@ -224,10 +224,12 @@ fn other<L: Log>(node: &Node<L>, view: &PeerView, now: Mono) -> NodeStatus {
     });
     let role = match said {
         Some(said) if said.sequencing.is_some() => Some(NodeRole::Sequencer),
-        Some(_) => row
+        // Without the store, the row is stale. A sequencer then stops claiming its term, and may yet resume that term.
+        Some(_) if node.statistics.last_log_error.is_none() => row
             .and_then(|row| unword(&row.role))
-            .filter(|role| *role != NodeRole::Sequencer),
-        None => None,
+            .filter(|role| *role != NodeRole::Sequencer)
+            .or(Some(NodeRole::Follower)),
+        _ => None,
     };
     let carrier = match (said, view.still) {
         // A node that is not ready drops it.
@@ -238,7 +240,7 @@ fn other<L: Log>(node: &Node<L>, view: &PeerView, now: Mono) -> NodeStatus {
     NodeStatus {
         node: node.admin.node_name(id).into_owned(),
         state,
-        role: role.or(said.map(|_| NodeRole::Follower)),
+        role,
         applied: applied.map(|index| index.0),
         lag_entries: applied.map(|index| newest(node).0.saturating_sub(index.0)),
         lag_ms: time.map(|time| behind_ms(node, time)),

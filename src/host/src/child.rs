@@ -21,18 +21,20 @@ pub fn proc_files(name: &str) -> Vec<PathBuf> {
     all.map(|id| format!("/proc/{id}/{name}").into()).collect()
 }
 
+/// The size on the line that begins with `key`, such as `VmRSS:`, in the `text` of a file of proc(5).
+#[must_use]
+pub fn size_kib(text: &str, key: &str) -> Option<u64> {
+    let size = text.lines().find_map(|line| line.strip_prefix(key))?;
+    size.trim().strip_suffix(" kB")?.parse().ok()
+}
+
 /// The sum of these sizes in the `status` file of a process, in bytes. `None`: the process has ended.
 ///
 /// The sizes must include `RssShmem`. The only shared memory is the engine's code, which is mapped twice and counts once here.
 #[must_use]
 pub fn memory_bytes(status: &Path, sizes: &[&str]) -> Option<u64> {
     let text = fs::read_to_string(status).ok()?;
-    let kib = |size: &str| -> Option<u64> {
-        let rest = text
-            .lines()
-            .find_map(|line| line.strip_prefix(size)?.strip_prefix(':'))?;
-        rest.split_whitespace().next()?.parse().ok()
-    };
+    let kib = |size: &str| size_kib(&text, &format!("{size}:"));
     let sum: Option<u64> = sizes.iter().copied().map(kib).sum();
     Some(sum?.saturating_sub(kib("RssShmem")? / 2) << 10)
 }

@@ -376,9 +376,7 @@ impl Collected {
 
 /// The line `key` of a file of proc(5) that has sizes in "kB".
 pub fn kibibytes(file: &str, key: &str) -> Option<u64> {
-    let text = std::fs::read_to_string(file).ok()?;
-    let size = text.lines().find_map(|line| line.strip_prefix(key))?;
-    size.trim().strip_suffix(" kB")?.parse().ok()
+    quorate_host::child::size_kib(&std::fs::read_to_string(file).ok()?, key)
 }
 
 fn seconds(ms: u64) -> f64 {

@@ -92,7 +92,7 @@ fn status<L: Log>(node: &Node<L>, reports: &[HostReport]) -> WholeStatus {
         append_p50_us: statistics.append_ns.percentile_us(50).unwrap_or_default(),
         append_p99_us: statistics.append_ns.percentile_us(99).unwrap_or_default(),
         append_depth: node.replica.depth(),
-        write_us: node.replica.write_us().filter(|_| statistics.last_log_error.is_none()),
+        write_us: node.replica.write_us().filter(|_| statistics.is_store_available()),
         longest_entry_us: statistics.longest_ns / 1000,
         snapshots: snapshots(statistics),
         statements: statistics.statements,
@@ -114,7 +114,7 @@ fn status<L: Log>(node: &Node<L>, reports: &[HostReport]) -> WholeStatus {
         links: node.peers.counters(),
         digest: None,
         store: config.cluster.store.to_string(),
-        store_available: statistics.last_log_error.is_none(),
+        store_available: statistics.is_store_available(),
         ..WholeStatus::default()
     }
 }
@@ -225,7 +225,7 @@ fn other<L: Log>(node: &Node<L>, view: &PeerView, now: Mono) -> NodeStatus {
     let role = match said {
         Some(said) if said.sequencing.is_some() => Some(NodeRole::Sequencer),
         // Without the store, the row is stale. A sequencer then stops claiming its term, and may yet resume that term.
-        Some(_) if node.statistics.last_log_error.is_none() => row
+        Some(_) if node.statistics.is_store_available() => row
             .and_then(|row| unword(&row.role))
             .filter(|role| *role != NodeRole::Sequencer)
             .or(Some(NodeRole::Follower)),

@@ -132,6 +132,11 @@ impl Statistics {
         self.last_log_error = Some(error.to_string());
     }
 
+    /// Whether the store has answered this node's last request.
+    pub(super) fn is_store_available(&self) -> bool {
+        self.last_log_error.is_none()
+    }
+
     pub(super) fn committed(&mut self, entry: &Entry) {
         self.committed_at_ns = Some(quorate_host::clock::wall_ns());
         self.committed = entry.index;

@@ -219,8 +219,7 @@ impl Process {
     pub(super) fn memory_bytes(&self) -> u64 {
         let read = || {
             let status = fs::read_to_string(format!("/proc/{}/status", self.child.id()?)).ok()?;
-            let kibibytes = status.split_once("VmRSS:")?.1.split_whitespace().next()?;
-            kibibytes.parse::<u64>().ok()
+            quorate_host::child::size_kib(&status, "VmRSS:")
         };
         read().unwrap_or_default() << 10
     }

@@ -62,7 +62,6 @@ impl Event {
     pub(crate) fn sentence(&self, host: &Text) -> String {
         let detail = match self {
             Event::HostSick { why }
-            | Event::NodeDown { why }
             | Event::Damage { why }
             | Event::ProtectionLost { why }
             | Event::Paused { why }
@@ -72,6 +71,7 @@ impl Event {
             | Event::GuestRestart { why }
             | Event::Shortage { why }
             | Event::BackupFailed { why } => why.to_string(),
+            Event::NodeDown { why } => why.to_string().replacen("its node", "the node", 1),
             Event::MemberDown { why } => why.to_string().replacen("its member is", "the member is", 1),
             Event::DiskFull { free_bytes } => format!("{} MiB are free", free_bytes >> 20),
             Event::QuorumLost { misses } if !misses.is_empty() => {
@@ -265,5 +265,19 @@ impl Data {
             Data::Etcd => "etcd's data",
             Data::History => "its history of events",
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_is_not_said_to_have_a_node() {
+        let why = "its node is lost".into();
+        assert_eq!(
+            Event::NodeDown { why }.sentence(&"a".into()),
+            "the node on a does not serve the guest: the node is lost"
+        );
     }
 }

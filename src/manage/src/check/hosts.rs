@@ -42,21 +42,18 @@ pub(super) fn health(survey: &Survey, status: Option<&WholeStatus>) -> Vec<Findi
             ));
         }
     }
-    findings.extend(
-        hosts
-            .iter()
-            .filter_map(HostWrites::of)
-            .map(|HostWrites { host, rate }| {
-                let verdict = if rate.wears_out() { Verdict::Look } else { Verdict::Good };
-                Finding::new(
-                    &format!("writes on {host}"),
-                    rate.to_string(),
-                    verdict,
-                    quorate_host::writes::REMEDY,
-                )
-            }),
-    );
+    findings.extend(hosts.iter().filter_map(HostWrites::of).filter_map(wear));
     findings
+}
+
+/// `None`: the rate cannot be judged yet. The verdict "unknown" would alert a monitoring system for an hour after each start.
+fn wear(HostWrites { host, rate }: HostWrites) -> Option<Finding> {
+    let verdict = match rate.wears_out() {
+        true => Verdict::Look,
+        false => rate.is_bearable().then_some(Verdict::Good)?,
+    };
+    let (about, remedy) = (format!("writes on {host}"), quorate_host::writes::REMEDY);
+    Some(Finding::new(&about, rate.to_string(), verdict, remedy))
 }
 
 fn falls_behind(status: &WholeStatus) -> bool {
@@ -70,4 +67,24 @@ fn falls_behind(status: &WholeStatus) -> bool {
             .nodes
             .iter()
             .any(|node| !matches!(node.state, NodeState::Ready | NodeState::Draining))
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_membership::health::Rate;
+
+    use super::*;
+
+    #[test]
+    fn a_write_rate_is_good_only_after_an_hour() {
+        let verdict = |gb_per_day: u64, over_s| {
+            let (host, bytes_per_day) = ("a".to_owned(), gb_per_day * 1_000_000_000);
+            let rate = Rate { bytes_per_day, over_s };
+            wear(HostWrites { host, rate }).map(|it| it.verdict)
+        };
+        assert_eq!(verdict(8, 3599), None);
+        assert_eq!(verdict(8, 3600), Some(Verdict::Good));
+        assert_eq!(verdict(3600, 60), None);
+        assert_eq!(verdict(3600, 240), Some(Verdict::Look));
+    }
 }

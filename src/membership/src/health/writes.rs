@@ -37,6 +37,12 @@ impl Rate {
         self.bytes_per_day > BEARABLE_BYTES_PER_DAY
             && (self.bytes_per_day / DAY_S).saturating_mul(self.over_s) > TELLING_BYTES
     }
+
+    /// Whether the measurement shows that a usual SSD bears this rate.
+    #[must_use]
+    pub fn is_bearable(self) -> bool {
+        self.over_s >= TELLING_S && self.bytes_per_day <= BEARABLE_BYTES_PER_DAY
+    }
 }
 
 impl fmt::Display for Rate {
@@ -48,9 +54,9 @@ impl fmt::Display for Rate {
         };
         let gb = self.bytes_per_day as f64 / 1e9;
         write!(to, "{gb:.0} GB a day, measured over {count} {unit}")?;
-        match (self.over_s < TELLING_S || self.bytes_per_day > BEARABLE_BYTES_PER_DAY) && !self.wears_out() {
-            true => write!(to, ", which is too short to judge"),
-            false => write!(to, " ({:.0} TB in five years)", gb * 1.826),
+        match self.is_bearable() || self.wears_out() {
+            true => write!(to, " ({:.0} TB in five years)", gb * 1.826),
+            false => write!(to, ", which is too short to judge"),
         }
     }
 }

@@ -14,6 +14,7 @@ mod dma;
 mod engine;
 mod failure;
 mod firmware_on_qemu;
+mod first_demo;
 mod hardening;
 mod inspect;
 mod parts;

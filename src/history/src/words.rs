@@ -121,7 +121,8 @@ impl Event {
             Event::Drained => format!("host {host} is no longer drained"),
             Event::DiskFull { .. } => format!("the disk of host {host} is no longer nearly full"),
             Event::Damage { .. } => format!("the damage on {host} is gone"),
-            Event::ProtectionLost { .. } => "the machine is now protected".into(),
+            // The condition also ends when an operator leaves the machine too few hosts to be protected.
+            Event::ProtectionLost { .. } => "the machine is as protected as its number of hosts allows".into(),
             Event::QuorumLost { .. } => format!("host {host} no longer reports a lost quorum"),
             Event::Paused { .. } => "the guest is no longer paused".into(),
             Event::GuestDown => "the guest runs again, or an operator has stopped it".into(),

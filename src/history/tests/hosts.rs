@@ -182,7 +182,10 @@ fn an_incident_gives_one_message_a_reminder_each_day_and_one_at_its_end() {
         hosts.power(lost, true);
         assert_eq!(hosts.run(60), [Over]);
         let text = hosts.last();
-        assert!(text.contains("the machine is now protected"), "{text}");
+        assert!(
+            text.contains("the machine is as protected as its number of hosts allows"),
+            "{text}"
+        );
         assert_eq!(hosts.skip(DAY), []);
         assert_eq!(
             hosts.kinds(),

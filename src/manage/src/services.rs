@@ -75,13 +75,9 @@ pub(super) fn start_services(machine: &str, services: &[Service], no_start: bool
     let start = |(service, command): &Service| {
         let unit = format!("{service}@{machine}.service");
         if no_start || !has_systemd() {
-            let first = if *command == "run" {
-                format!(" after `quorate --machine {machine} tap`")
-            } else {
-                String::new()
-            };
             return Ok(format!(
-                "start it with `systemctl enable --now {unit}`, or `quorate --machine {machine} {command}`{first}\n"
+                "to start the service, run `systemctl enable --now {unit}`. Without systemd, follow the steps in \
+                 docs/reference/configuration.md, and run `quorate --machine {machine} {command}` as the user quorate\n"
             ));
         }
         systemctl(&["enable", "--quiet", "--now", "--no-block", &unit])?;

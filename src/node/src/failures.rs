@@ -27,7 +27,7 @@ impl From<AdminError> for Failure {
                 Exit::Temporary,
                 what,
                 "start the node with `systemctl start quorate@MACHINE`, where MACHINE is the machine's name. \
-                 If the node has been started, the journal says what the node waits for. On a host without systemd, start the node with `quorate run`",
+                 If the node has been started, the journal says what the node waits for. On a host without systemd, run `quorate run` as the user quorate",
             ),
             AdminError::Io { error, .. } if error.kind() == std::io::ErrorKind::ConnectionReset => Failure::io(
                 error,
@@ -82,6 +82,11 @@ impl From<NodeError> for Failure {
                 ),
             ),
             NodeError::Tap(netbridge::TapError::InUse { .. }) => Failure::new(Exit::Temporary, what, ""),
+            NodeError::Tap(netbridge::TapError::MayNotCreate { .. }) => Failure::new(
+                Exit::Permission,
+                what,
+                "`quorate tap`, run as root, creates the TAP for this machine",
+            ),
             NodeError::Tap(_) => Failure::new(Exit::Permission, what, ""),
             NodeError::Io { error, .. } => of_host(&error, what),
             NodeError::Evicted(_) => Failure::new(

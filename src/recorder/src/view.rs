@@ -72,7 +72,8 @@ pub(crate) fn view(seen: &Seen, site: &Site, names: &[String]) -> View {
         reasons,
         ..
     } = &survey.tolerance;
-    if *spare_hosts < 1 && site.can_be_protected() {
+    // While a host is replaced, `site` may still have the settings between the removal and the addition.
+    if *spare_hosts < 1 && (site.can_be_protected() || survey.can_be_protected()) {
         view.conditions
             .push((None, Event::ProtectionLost { why: summary.into() }));
     }

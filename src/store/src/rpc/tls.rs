@@ -88,10 +88,19 @@ pub(crate) struct Identity {
     pub fingerprints: Vec<String>,
 }
 
+const READERS: &str = ". Only root and the machine's services may read the key. On a host without systemd, the services need the \
+                       `chown` that docs/reference/configuration.md describes";
+
 impl Identity {
     /// A new certificate of a client, or of the server at `address`, in the store whose key is in `key_file`.
     pub(crate) fn new(key_file: &Path, address: Option<IpAddr>) -> Result<Identity, String> {
-        let ring = keys::read(key_file).map_err(|error| format!("the store's key {}: {error}", key_file.display()))?;
+        let ring = keys::read(key_file).map_err(|error| {
+            let readers = match error.kind() {
+                std::io::ErrorKind::PermissionDenied => READERS,
+                _ => "",
+            };
+            format!("the store's key {}: {error}{readers}", key_file.display())
+        })?;
         Identity::of_keys(&ring, address).map_err(|why| format!("the built-in store needs TLS, and {why}"))
     }
 

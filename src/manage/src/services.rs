@@ -76,8 +76,8 @@ pub(super) fn start_services(machine: &str, services: &[Service], no_start: bool
         let unit = format!("{service}@{machine}.service");
         if no_start || !has_systemd() {
             return Ok(format!(
-                "to start the service, run `systemctl enable --now {unit}`. Without systemd, follow the steps in \
-                 docs/reference/configuration.md, and run `quorate --machine {machine} {command}` as the user quorate\n"
+                "to start `quorate --machine {machine} {command}`, run `systemctl enable --now {unit}`, or follow all steps under \
+                 \"Without systemd\" in docs/reference/configuration.md\n"
             ));
         }
         systemctl(&["enable", "--quiet", "--now", "--no-block", &unit])?;

@@ -9,10 +9,12 @@ use harness::members::{MACHINE, Members};
 use nix::sys::signal::{Signal, kill};
 use quorate::log::{Index, Log, LogError, NodeId};
 use quorate::store::etcd::membership::Membership;
+use quorate::store::etcd::reports::of_members;
 use quorate::store::etcd::status::{self, MemberState, MemberStatus};
 use quorate::store::etcd::url::Url;
 use quorate::store::member::{self, Settings, found_file, order_recovery};
 use quorate::store::{Etcd, Missing, open};
+use quorate_membership::report::HostReport;
 
 use crate::etcd::{append, archive, begun};
 use crate::suite::TIMEOUT;
@@ -223,6 +225,52 @@ async fn an_announcement_that_is_sent_twice_succeeds() {
         assert_eq!(both, (Ok(()), Ok(())));
         assert_eq!(store.roster().await.unwrap().entry, entry);
     }
+}
+
+#[tokio::test]
+async fn the_members_keep_their_ports_open_while_the_roster_changes() {
+    let Some(members) = Members::start(false).await else {
+        return;
+    };
+    let (log, url) = (begun(&members).await, Url::parse(&members.url).unwrap());
+    let mut hosts = url.hosts();
+    let wanted = Membership {
+        entry: 1,
+        removed: vec![hosts.remove(2)],
+        members: hosts,
+    };
+    let change = async {
+        let store = Etcd::open(&members.url, MACHINE, TIMEOUT, Missing::Refuse);
+        store.await.unwrap().follow(&wanted).await.unwrap();
+        // Only the new service of a member tries no path to the removed host.
+        let is_new = |report: &HostReport| {
+            let paths = report.member.as_ref().and_then(|it| it.paths.as_ref());
+            paths.is_some_and(|paths| paths.iter().all(|path| path.to != "c"))
+        };
+        while !of_members(&members.url, MACHINE).await.unwrap().reports[..2]
+            .iter()
+            .all(is_new)
+        {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    };
+    let connect = async {
+        loop {
+            for member in &url.members[..2] {
+                let connected = tokio::net::TcpStream::connect(member.service()).await;
+                assert!(connected.is_ok(), "{}: {connected:?}", member.name);
+            }
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::select! {
+        changed = tokio::time::timeout(3 * TIMEOUT, change) => changed.unwrap(),
+        () = connect => {}
+    }
+    append(&log, 2..=3, 100).await;
+    members
+        .wait("the archives", |all| all[..2].iter().all(|it| it.archived == 3))
+        .await;
 }
 
 #[tokio::test]

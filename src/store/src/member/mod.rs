@@ -40,12 +40,12 @@ mod steps;
 mod upkeep;
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use futures_util::future::LocalBoxFuture;
+use futures_util::future::{LocalBoxFuture, OptionFuture};
 use quorate_history::Data;
 use quorate_host::failure::{Exit, Failure};
 use quorate_host::recorder::note_repair;
@@ -285,7 +285,7 @@ impl Member {
                 note_repair(Data::Archive);
                 warn!("the damaged archive is set aside, and a new one follows the other hosts");
             }
-            if !self.serve()? {
+            if !self.serve(None)? {
                 sleep(LOOK_EVERY).await;
                 continue;
             }
@@ -321,11 +321,12 @@ impl Member {
     }
 
     /// Starts the member's service unless it runs. Returns false while this host lacks the member's address.
-    fn serve(&mut self) -> Result<bool, MemberError> {
+    fn serve(&mut self, socket: Option<TcpListener>) -> Result<bool, MemberError> {
         if self.server.is_none() {
             self.post_record();
             let board = (self.board.clone(), self.watch.clone());
-            match server::start(&self.settings, self.me, &self.identity, board, self.lower_priority) {
+            let place = (&self.settings, self.me);
+            match server::start(place, socket, &self.identity, board, self.lower_priority) {
                 Err(MemberError::Io { error, .. }) if error.kind() == io::ErrorKind::AddrNotAvailable => {
                     let (name, address) = (&self.settings.name, self.address().ip());
                     let fault = format!(
@@ -357,7 +358,10 @@ impl Member {
             (self.me, self.settings.url.members) = (me, members);
             self.watch.set_hosts(&health::hosts(&self.settings.url));
             info!(store = %self.settings.url, "the store has other members now");
-            self.reconnect().await?;
+            // All members do this at about the same time, so closed ports would look like a lost quorum.
+            let socket = OptionFuture::from(self.server.take().map(server::Server::into_socket)).await;
+            self.client = Client::new(self.settings.url.clone(), Some(self.me))?;
+            self.serve(socket)?;
         }
         Ok(())
     }

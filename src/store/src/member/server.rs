@@ -58,7 +58,8 @@ struct Service {
 }
 
 pub(super) struct Server {
-    workers: [Worker; 2],
+    front: Worker,
+    back: Worker,
     pub socket: std::net::TcpListener,
     pub paths: Arc<Paths>,
     pub payloads: Arc<Payloads>,
@@ -68,9 +69,15 @@ impl Server {
     /// Returns when its port is free, and no file is being written.
     pub(super) async fn close(self) {
         free_port(&self.socket);
-        for worker in self.workers {
-            worker.close().await;
-        }
+        self.into_socket().await;
+    }
+
+    /// Returns when no file is being written. New connections wait in the socket for the next server.
+    pub(super) async fn into_socket(self) -> std::net::TcpListener {
+        // On a busy host the archive's thread is slow to end, and the service answers meanwhile.
+        self.back.close().await;
+        self.front.close().await;
+        self.socket
     }
 }
 
@@ -79,9 +86,10 @@ pub(super) fn free_port(socket: &std::net::TcpListener) {
     let _ = socket2::SockRef::from(socket).shutdown(std::net::Shutdown::Both); // if that fails, closing still frees it
 }
 
+/// `socket`: that of the previous server, if the port has stayed open.
 pub(super) fn start(
-    settings: &Settings,
-    me: usize,
+    (settings, me): (&Settings, usize),
+    socket: Option<std::net::TcpListener>,
     identity: &Identity,
     (board, watch): (Board, Watch),
     lower_priority: fn(),
@@ -91,7 +99,8 @@ pub(super) fn start(
         what: format!("serve on {address}"),
         error,
     };
-    let socket = std::net::TcpListener::bind(address).map_err(failed)?;
+    let socket = socket.map_or_else(|| std::net::TcpListener::bind(address), Ok);
+    let socket = socket.map_err(failed)?;
     socket.set_nonblocking(true).map_err(failed)?;
     let acceptor = TlsAcceptor::from(identity.server().map_err(MemberError::Settings)?);
     let (client, file) = (
@@ -135,9 +144,9 @@ pub(super) fn start(
         background: back.runtime.clone(),
     };
     front.runtime.spawn(accept(listener, acceptor, Arc::new(service)));
-    let workers = [front, back];
     Ok(Server {
-        workers,
+        front,
+        back,
         socket,
         paths,
         payloads,

@@ -41,6 +41,8 @@ pub struct View {
     pub knows_guest: bool,
     /// The guest's service has not answered since the boot, or the guest is off although no operator has wanted that.
     pub awaits_service: bool,
+    /// The settings have so few hosts that none could be spared even if all were well.
+    pub has_too_few_hosts: bool,
     /// Each with its host.
     pub conditions: Vec<(Option<Text>, Event)>,
 }
@@ -59,13 +61,22 @@ impl View {
 
 #[derive(Debug, Default)]
 pub(crate) struct Observer {
-    /// Since when, in monotonic time, the view has differed from the history; and whether it has the condition.
-    differences: BTreeMap<(Subject, bool), u64>,
+    /// By their subjects, and whether the view has the condition.
+    differences: BTreeMap<(Subject, bool), Difference>,
+}
+
+/// Between the view and the history.
+#[derive(Debug)]
+struct Difference {
+    /// In monotonic time.
+    since: u64,
+    /// As it was when the difference had lasted long enough. A record is dated back, so a later reason would not fit its time.
+    steady: Option<Event>,
 }
 
 impl Observer {
     pub fn is_settled(&self, mono: u64) -> bool {
-        self.differences.values().all(|since| mono > since + 2 * STEADY)
+        self.differences.values().all(|it| mono > it.since + 2 * STEADY)
     }
 
     /// The records that make `history` agree with what is `seen`, as far as this host `decides` that.
@@ -76,25 +87,32 @@ impl Observer {
         [mono, real]: [u64; 2],
         decides: impl Fn(&Key) -> bool,
     ) -> Vec<Record> {
-        let (before, open) = (std::mem::take(&mut self.differences), Vec::from_iter(history.open()));
+        let (mut before, open) = (std::mem::take(&mut self.differences), Vec::from_iter(history.open()));
         let mut steady_since = |key: &Key, is_seen: bool| {
-            let difference = (key.subject(), is_seen);
-            let since = *before.get(&difference).unwrap_or(&mono);
-            self.differences.insert(difference, since);
+            let subject = (key.subject(), is_seen);
+            let difference = self.differences.entry(subject).or_insert_with_key(|subject| {
+                before.remove(subject).unwrap_or(Difference {
+                    since: mono,
+                    steady: None,
+                })
+            });
             let is_part = is_seen
                 && matches!(
                     key.event,
                     Event::NodeDown { .. } | Event::MemberDown { .. } | Event::RecorderDown
                 );
-            (mono >= since + if is_part { PARTS_STEADY } else { STEADY } && decides(key))
-                .then(|| real.saturating_sub(mono - since))
+            if mono >= difference.since + if is_part { PARTS_STEADY } else { STEADY } {
+                difference.steady.get_or_insert_with(|| key.event.clone());
+            }
+            let event = difference.steady.clone().filter(|_| decides(key))?;
+            Some((real.saturating_sub(mono - difference.since), event))
         };
         let mut records = Vec::new();
         for key in seen
             .iter()
             .filter(|key| open.iter().all(|it| it.key.subject() != key.subject()))
         {
-            records.extend(steady_since(key, true).map(|at| Record::new(at, key.host.clone(), key.event.clone())));
+            records.extend(steady_since(key, true).map(|(at, event)| Record::new(at, key.host.clone(), event)));
         }
         for record in open {
             let ended_by = |ends: &dyn Fn(&Key) -> bool| {
@@ -119,7 +137,7 @@ impl Observer {
                         && (it.host == record.key.host || it.at_ms > record.key.at_ms + BACKUP_WITHIN_MIN)
                 }),
                 _ if seen.iter().any(goes_on) => None,
-                _ => steady_since(&record.key, false),
+                _ => steady_since(&record.key, false).map(|(at, _)| at),
             };
             records.extend(ended_ms.map(|_| Record {
                 ended_ms,

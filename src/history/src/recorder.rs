@@ -10,7 +10,7 @@ use crate::incident::Alarms;
 use crate::message::{Message, Occasion};
 use crate::observer::{Observer, Sight, View, overdue_backup};
 use crate::settings::{Settings, Target};
-use crate::units::{DAY, HOUR, SECOND};
+use crate::units::{DAY, HOUR, MINUTE, SECOND};
 
 /// A host's sight counts for so long.
 const HEARD_FOR: u64 = 15 * SECOND;
@@ -24,6 +24,8 @@ const RETRY_MAX: u64 = HOUR;
 const DAYS_AT_ONCE: usize = 20;
 /// A service that keeps failing, or a scrub, makes one record in this time.
 const REPEATS_AFTER: u64 = 20 * SECOND;
+/// `quorate node replace` removes a host, and adds the new one within this time.
+const REPLACED_WITHIN: u64 = 2 * MINUTE;
 
 #[derive(Debug, Clone, Copy)]
 pub struct Now {
@@ -67,6 +69,8 @@ pub struct Recorder {
     /// With when each host had it.
     sights: BTreeMap<Text, (Sight, u64)>,
     listens_until: u64,
+    /// Since when the machine has had too few hosts to be protected.
+    too_few_since: Option<u64>,
     /// When this host sends to each target that is owed a message.
     turns: BTreeMap<u64, u64>,
     /// When it has last reminded each. Hosts whose clocks are days apart would do that in turn, without an end.
@@ -87,6 +91,7 @@ impl Recorder {
             observer: Observer::default(),
             sights: BTreeMap::new(),
             listens_until: u64::MAX,
+            too_few_since: None,
             turns: BTreeMap::new(),
             reminded: BTreeMap::new(),
             holds: BTreeMap::new(),
@@ -121,6 +126,7 @@ impl Recorder {
         }
         self.sights
             .retain(|host, (_, at)| view.hosts.contains(host) && now.mono < *at + HEARD_FOR);
+        self.too_few_since = view.has_too_few_hosts.then(|| self.too_few_since.unwrap_or(now.mono));
         self.view = view;
         let (order, me, view) = (self.order(), &self.me, &self.view);
         let is_awake = now.mono >= self.listens_until;
@@ -133,13 +139,15 @@ impl Recorder {
         }
         let mut seen = view.conditions.clone();
         seen.extend(overdue_backup(&self.history, &self.settings, now.real).map(|it| (None, it)));
+        let awaits_host = self.too_few_since.is_some_and(|at| now.mono < at + REPLACED_WITHIN);
         // What is wrong inside the guest outlasts a pause, and a service is up only when it answers.
         let lasts = |event: &Event| {
             event.is_inside_guest() && !view.knows_guest
                 || view.awaits_service && matches!(event, Event::ServiceDown { .. })
+                || awaits_host && matches!(event, Event::ProtectionLost { .. })
         };
-        let inside = self.history.open().filter(|it| lasts(&it.key.event));
-        seen.extend(inside.map(|it| (None, it.key.event.clone())));
+        let lasting = self.history.open().filter(|it| lasts(&it.key.event));
+        seen.extend(lasting.map(|it| (None, it.key.event.clone())));
         // Only a node measures its host, and it may have left because of that shortage.
         let is_down = |host: &Option<Text>| {
             let mut conditions = view.conditions.iter();

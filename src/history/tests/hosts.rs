@@ -21,6 +21,10 @@ struct Hosts {
     full: Option<usize>,
     /// Whether the guest's service is down; `None`: it starts.
     service: Option<bool>,
+    /// Why the protection is lost.
+    reason: &'static str,
+    /// The settings lack the host that is off.
+    has_too_few: bool,
     cuts: Vec<[usize; 2]>,
     reaches_target: [bool; 3],
     /// What the target answers to a host that it does not serve, and how many requests it has had.
@@ -40,6 +44,8 @@ impl Hosts {
             stopped: None,
             full: None,
             service: Some(false),
+            reason: "few",
+            has_too_few: false,
             cuts: Vec::new(),
             reaches_target: [true; 3],
             failure: Failed::ForNow,
@@ -77,15 +83,15 @@ impl Hosts {
         } else {
             Sight::Blind
         };
-        conditions.extend(
-            conditions
-                .first()
-                .map(|_| (None, Event::ProtectionLost { why: "few".into() })),
-        );
+        if !conditions.is_empty() && !self.has_too_few {
+            let why = self.reason.into();
+            conditions.push((None, Event::ProtectionLost { why }));
+        }
         conditions.extend((self.full == Some(at)).then(|| (Some(NAMES[at].into()), Event::DiskFull { free_bytes: 0 })));
         conditions.extend((self.service == Some(true)).then(|| (None, Event::ServiceDown { why: "refused".into() })));
         View {
             awaits_service: self.service.is_none(),
+            has_too_few_hosts: self.has_too_few,
             hosts: NAMES.map(Text::from).into(),
             sight,
             conditions,
@@ -192,6 +198,42 @@ fn an_incident_gives_one_message_a_reminder_each_day_and_one_at_its_end() {
             ["host-lost", "protection-lost", "host-back", "protection-restored"]
         );
     }
+}
+
+#[test]
+fn the_protection_stays_lost_while_a_host_is_replaced_but_not_after_it_is_removed() {
+    for (seconds, ends) in [(60, false), (180, true)] {
+        let mut hosts = Hosts::new();
+        hosts.power(2, false);
+        hosts.run(20);
+        hosts.has_too_few = true;
+        hosts.run(seconds);
+        let mut open = hosts.recorders[0].history.open();
+        assert_eq!(
+            !open.any(|it| matches!(it.key.event, Event::ProtectionLost { .. })),
+            ends
+        );
+    }
+}
+
+#[test]
+fn a_late_record_has_the_reason_of_the_time_to_which_it_is_dated() {
+    let mut hosts = Hosts::new();
+    // The others wait for the recorder on a, which is the first to record.
+    hosts.stopped = Some(0);
+    hosts.cuts.push([1, 2]);
+    let lost = |hosts: &Hosts| {
+        let mut keys = hosts.recorders[1].history.records().map(|it| it.key.clone());
+        keys.find(|it| matches!(it.event, Event::ProtectionLost { .. }))
+    };
+    let begun = hosts.now(1).real;
+    hosts.run(6);
+    assert_eq!(lost(&hosts), None);
+    hosts.reason = "later";
+    hosts.run(20);
+    let key = lost(&hosts).unwrap();
+    assert_eq!(key.event, Event::ProtectionLost { why: "few".into() });
+    assert_eq!(key.at_ms, begun + SECOND);
 }
 
 #[test]

@@ -26,6 +26,7 @@ pub(crate) fn view(seen: &Seen, site: &Site, names: &[String]) -> View {
         sight: Sight::Blind,
         knows_guest: false,
         awaits_service: false,
+        has_too_few_hosts: !site.can_be_protected(),
         conditions: Vec::new(),
     };
     let Some(survey) = &seen.survey else { return view };
@@ -72,8 +73,7 @@ pub(crate) fn view(seen: &Seen, site: &Site, names: &[String]) -> View {
         reasons,
         ..
     } = &survey.tolerance;
-    // While a host is replaced, `site` may still have the settings between the removal and the addition.
-    if *spare_hosts < 1 && (site.can_be_protected() || survey.can_be_protected()) {
+    if *spare_hosts < 1 && !view.has_too_few_hosts {
         view.conditions
             .push((None, Event::ProtectionLost { why: summary.into() }));
     }

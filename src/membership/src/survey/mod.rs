@@ -75,17 +75,6 @@ impl Survey {
         }
     }
 
-    /// Whether there are so many hosts that any one may fail while all are well. A host that is still joining counts.
-    #[must_use]
-    pub fn can_be_protected(&self) -> bool {
-        let has_spare_node = self.standings.iter().filter(|it| it.node.is_some()).count() > 1;
-        match self.store {
-            StoreKind::BuiltIn => has_spare_node && self.standings.len() > 2,
-            StoreKind::Database => has_spare_node,
-            StoreKind::File => false,
-        }
-    }
-
     /// Those of the built-in store, with their names.
     pub fn members(&self) -> impl Iterator<Item = (&str, &MemberReport)> + Clone {
         members::of(&self.reports)

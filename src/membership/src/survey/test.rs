@@ -149,18 +149,6 @@ fn a_node_that_is_cut_off_does_not_judge_the_others() {
 }
 
 #[test]
-fn a_machine_whose_third_host_still_joins_can_be_protected_but_is_not() {
-    let survey = |reports| Survey::of(StoreKind::BuiltIn, reports, Vec::new());
-    let mut joining = sound("abc");
-    silence(&mut joining, 2);
-    (0..2).for_each(|by| says(&mut joining, by, "c", NodeState::Unknown));
-    let joining = survey(joining);
-    assert_eq!((joining.can_be_protected(), joining.tolerance.spare_hosts), (true, 0));
-    assert!(survey(sound("abw")).can_be_protected());
-    assert!(!survey(sound("ab")).can_be_protected());
-}
-
-#[test]
 fn members_alone_do_not_prove_that_a_node_runs() {
     let mut reports = sound("abw");
     (reports[0].node, reports[1].node) = (None, None);

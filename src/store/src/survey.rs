@@ -15,6 +15,8 @@ const SAMPLE: u32 = 256;
 const DAY_NS: f64 = 86_400e9;
 /// With the default budget, only a guest that keeps changing more than 16 GB of memory waits longer.
 const CHECKPOINT_AGE_S_MAX: u64 = 7200;
+/// A shorter time does not show that the checkpoints spare the disks. Those that the store keeps by default span at least this time.
+const TELLING_S: u64 = 1800;
 
 /// Checks the database at `url` from this host, and how fast the log of `machine` grows, if it exists.
 ///
@@ -92,18 +94,36 @@ async fn growth(log: &AnyLog) -> Result<Option<Finding>, LogError> {
         None => log.tail(Index(0), 1).await?.first().map_or(0, time),
     };
     let age_s = time(last).saturating_sub(newest_ns) / 1_000_000_000;
-    if (Rate {
-        bytes_per_day: stored_bytes as u64,
-        over_s,
-    })
-    .wears_out()
-    {
-        return Ok(Some(Finding::new("written", found, Verdict::Look, REMEDY)));
+    let bytes_per_day = stored_bytes as u64;
+    Ok(judge(found, Rate { bytes_per_day, over_s }, age_s))
+}
+
+/// Judges the `rate` at which checkpoints are written, and the age of the newest one. `None`: they span too short a time to tell.
+fn judge(found: String, rate: Rate, age_s: u64) -> Option<Finding> {
+    if rate.wears_out() {
+        return Some(Finding::new("written", found, Verdict::Look, REMEDY));
     }
     if age_s <= CHECKPOINT_AGE_S_MAX {
-        return Ok(Some(Finding::good("written", found)));
+        return (rate.over_s >= TELLING_S).then(|| Finding::good("written", found));
     }
     let found = format!("{found}; none was confirmed in the last {age_s} s");
     let remedy = "unless `every_s` or `budget_gb_per_day` in [checkpoint] explains that, run `quorate check`";
-    Ok(Some(Finding::new("written", found, Verdict::Look, remedy)))
+    Some(Finding::new("written", found, Verdict::Look, remedy))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_growth_is_good_only_after_half_an_hour() {
+        let verdict = |gb_per_day: u64, over_s, age_s| {
+            let bytes_per_day = gb_per_day * 1_000_000_000;
+            judge(String::new(), Rate { bytes_per_day, over_s }, age_s).map(|it| it.verdict)
+        };
+        assert_eq!(verdict(8, 52, 52), None);
+        assert_eq!(verdict(8, 1800, 52), Some(Verdict::Good));
+        assert_eq!(verdict(331, 1800, 52), Some(Verdict::Look));
+        assert_eq!(verdict(0, 0, 7201), Some(Verdict::Look));
+    }
 }

@@ -202,6 +202,9 @@ fn nodes_are_removed_added_and_replaced_under_a_connection() {
     assert!(ended.unwrap().success(), "{}", lab.log(2));
     assert_eq!(lab.cluster.status(0).unwrap().nodes.len(), 2);
     lab.fails(2, &["run"], 0, "was removed");
+    for command in ["status", "digest"] {
+        lab.fails(2, &[command], 75, "`quorate leave");
+    }
     wait_for_checkpoints(&lab, 2);
 
     let address = format!("node2={}", peer_address(2));

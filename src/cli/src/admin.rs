@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use quorate_guest::settings::Config;
-use quorate_node::admin::Client;
+use quorate_manage::fate::REMOVED;
+use quorate_manage::install::clear_host;
+use quorate_node::admin::{AdminError, Client};
 use quorate_protocol::log::{Act, Button};
 
 use super::operator::OperatorArgs;
@@ -96,12 +98,19 @@ impl SocketArgs {
         Ok(Client::connect(&self.path(config)?)?)
     }
 
-    /// Where the socket is.
+    /// Where the socket is. This fails for a removed node that has ended, because the usual advice would be to start the node.
     pub(super) fn path(&self, config: impl FnOnce() -> Result<Config, Failure>) -> Result<PathBuf, Failure> {
-        match &self.socket {
-            Some(socket) => Ok(socket.clone()),
-            None => Ok(config()?.admin.socket),
+        if let Some(socket) = &self.socket {
+            return Ok(socket.clone());
         }
+        let config = config()?;
+        if config.cluster.node(config.me).removed
+            && matches!(Client::connect(&config.admin.socket), Err(AdminError::NotRunning(_)))
+        {
+            let what = format!("node {} {REMOVED}", config.node);
+            return Err(Failure::new(Exit::Temporary, what, clear_host(&config.cluster.machine)));
+        }
+        Ok(config.admin.socket)
     }
 }
 

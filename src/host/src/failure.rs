@@ -162,7 +162,7 @@ impl From<LogError> for Failure {
             ),
             LogError::Url(_) => (
                 Exit::Config,
-                "correct the store's URL, or let this user read the files that the URL names. docs/how-to/database.md describes the URL's parameters",
+                "docs/how-to/database.md describes the store's URL and the files that the URL names",
             ),
             LogError::Machine(_) => (
                 Exit::Config,

@@ -14,7 +14,6 @@ use quorate::store::etcd::status::{self, MemberState, MemberStatus};
 use quorate::store::etcd::url::Url;
 use quorate::store::member::{self, Settings, found_file, order_recovery};
 use quorate::store::{Etcd, Missing, open};
-use quorate_membership::report::HostReport;
 
 use crate::etcd::{append, archive, begun};
 use crate::suite::TIMEOUT;
@@ -243,14 +242,15 @@ async fn the_members_keep_their_ports_open_while_the_roster_changes() {
         let store = Etcd::open(&members.url, MACHINE, TIMEOUT, Missing::Refuse);
         store.await.unwrap().follow(&wanted).await.unwrap();
         // Only the new service of a member tries no path to the removed host.
-        let is_new = |report: &HostReport| {
-            let paths = report.member.as_ref().and_then(|it| it.paths.as_ref());
-            paths.is_some_and(|paths| paths.iter().all(|path| path.to != "c"))
-        };
-        while !of_members(&members.url, MACHINE).await.unwrap().reports[..2]
-            .iter()
-            .all(is_new)
-        {
+        loop {
+            let survey = of_members(&members.url, MACHINE).await.unwrap();
+            let paths = ["a", "b"].map(|name| survey.member(name).and_then(|it| it.paths.as_ref()));
+            if paths
+                .iter()
+                .all(|it| it.is_some_and(|paths| paths.iter().all(|path| path.to != "c")))
+            {
+                break;
+            }
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     };

@@ -9,6 +9,7 @@ use quorate_membership::survey::{StoreKind, Survey};
 use quorate_membership::version::Version;
 use quorate_membership::{Host, Rank, Report, Roster};
 use quorate_protocol::log::LogError;
+use tokio::time::Instant;
 
 use super::client::Client;
 use super::service::{Request, exchange, request};
@@ -58,7 +59,14 @@ async fn ask_host(client: &Client, member: usize, machine: &str, paths: Paths) -
         machine: machine.to_owned(),
         tries_paths: paths == Paths::Again,
     };
-    let whole = match exchange::<()>(client, member, framed(&encode(&asked)), ANSWER_WITHIN).await {
+    let (asked, until) = (framed(&encode(&asked)), Instant::now() + ANSWER_WITHIN);
+    let ask = || exchange::<()>(client, member, asked.clone(), until - Instant::now());
+    // A member drops its connections when the roster changes, and accepts new ones at once.
+    let answer = match ask().await {
+        Err(first) if Instant::now() < until => ask().await.map_err(|_| first),
+        answer => answer,
+    };
+    let whole = match answer {
         answer if is_too_old(&answer) => None,
         answer => serde_json::from_slice(&answer?.1).ok(),
     };

@@ -511,7 +511,7 @@ fn settings(config: Option<&Path>, machine: Option<&str>) -> Result<PathBuf, Fai
         return Ok(own);
     }
     match of_machines("node.toml").as_slice() {
-        [] => Ok(own), // which says what is missing
+        [] => has_no_machine().map(|_| own), // which says what is missing
         [only] => Ok(only.clone()),
         several => {
             let names = several.iter().filter_map(|file| file.parent()?.file_name()?.to_str());

@@ -476,17 +476,45 @@ pub fn all_settings() -> Vec<PathBuf> {
 
 /// Fails for a user who may not look.
 pub fn has_no_machine() -> Result<bool, Failure> {
-    match fs::read_dir(SETTINGS) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            Err(Failure::of_file(&error, format!("{SETTINGS}: {error}")))
-        }
-        _ => Ok(all_settings().is_empty()),
+    if !all_settings().is_empty() {
+        return Ok(false);
     }
+    refuse_hidden(Path::new(SETTINGS)).map(|()| true)
+}
+
+/// Fails if `settings`, or a directory in it, may have a machine that this user cannot see.
+fn refuse_hidden(settings: &Path) -> Result<(), Failure> {
+    let refuse = |path: &Path, error: io::Error| match error.kind() {
+        io::ErrorKind::NotFound | io::ErrorKind::NotADirectory => Ok(()),
+        _ => Err(Failure::of_file(&error, format!("{}: {error}", path.display()))),
+    };
+    let entries = match fs::read_dir(settings) {
+        Ok(entries) => entries,
+        Err(error) => return refuse(settings, error),
+    };
+    entries.flatten().try_for_each(|entry| {
+        let file = entry.path().join("node.toml");
+        fs::metadata(&file).map_or_else(|error| refuse(&file, error), |_| Ok(()))
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_directory_that_cannot_be_entered_may_have_a_machine() {
+        let settings = tempfile::tempdir().unwrap();
+        let settings = settings.path();
+        fs::create_dir(settings.join("empty")).unwrap();
+        fs::write(settings.join("notes"), "").unwrap();
+        refuse_hidden(settings).unwrap();
+        refuse_hidden(&settings.join("missing")).unwrap();
+        // Even root cannot enter a link to itself.
+        std::os::unix::fs::symlink("door", settings.join("door")).unwrap();
+        let failure = refuse_hidden(settings).unwrap_err();
+        assert!(failure.what().contains("door/node.toml"), "{failure}");
+    }
 
     #[test]
     fn a_witness_stays_one_until_it_has_all_files_of_a_node() {

@@ -88,8 +88,8 @@ pub(crate) struct Identity {
     pub fingerprints: Vec<String>,
 }
 
-const READERS: &str = ". Only root and the machine's services may read the key. On a host without systemd, the services need the \
-                       `chown` that docs/reference/configuration.md describes";
+const READERS: &str = ". Only root and the machine's services may read the key, so run commands as root. On a host without \
+                       systemd, the services need the `chown` that docs/reference/configuration.md describes";
 
 impl Identity {
     /// A new certificate of a client, or of the server at `address`, in the store whose key is in `key_file`.

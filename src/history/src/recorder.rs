@@ -139,25 +139,7 @@ impl Recorder {
         }
         let mut seen = view.conditions.clone();
         seen.extend(overdue_backup(&self.history, &self.settings, now.real).map(|it| (None, it)));
-        let awaits_host = self.too_few_since.is_some_and(|at| now.mono < at + REPLACED_WITHIN);
-        // What is wrong inside the guest outlasts a pause, and a service is up only when it answers.
-        let lasts = |event: &Event| {
-            event.is_inside_guest() && !view.knows_guest
-                || view.awaits_service && matches!(event, Event::ServiceDown { .. })
-                || awaits_host && matches!(event, Event::ProtectionLost { .. })
-        };
-        let lasting = self.history.open().filter(|it| lasts(&it.key.event));
-        seen.extend(lasting.map(|it| (None, it.key.event.clone())));
-        // Only a node measures its host, and it may have left because of that shortage.
-        let is_down = |host: &Option<Text>| {
-            let mut conditions = view.conditions.iter();
-            conditions.any(|it| it.0 == *host && matches!(it.1, Event::NodeDown { .. }))
-        };
-        let short = self
-            .history
-            .open()
-            .filter(|it| matches!(it.key.event, Event::Shortage { .. }) && is_down(&it.key.host));
-        seen.extend(short.map(|it| (it.key.host.clone(), it.key.event.clone())));
+        seen.extend(self.lasting(now));
         // A recorder is reached through its host's member or node.
         let is_sound = |host: &Text| view.conditions.iter().all(|it| it.0.as_ref() != Some(host));
         let mute = view
@@ -190,6 +172,27 @@ impl Recorder {
                 is_awake && decides(key)
             });
         self.history.merge(records);
+    }
+
+    /// The open conditions that the view lacks although nothing shows that they are over.
+    fn lasting(&self, now: Now) -> Vec<(Option<Text>, Event)> {
+        let view = &self.view;
+        let awaits_host = self.too_few_since.is_some_and(|at| now.mono < at + REPLACED_WITHIN);
+        let is_down = |host: &Option<Text>| {
+            let mut conditions = view.conditions.iter();
+            conditions.any(|it| it.0 == *host && matches!(it.1, Event::NodeDown { .. }))
+        };
+        let lasts = |key: &&Key| match &key.event {
+            Event::ProtectionLost { .. } => awaits_host,
+            // Only a node measures its host, and it may have left because of that shortage.
+            Event::Shortage { .. } => is_down(&key.host),
+            // A service is up only when it answers.
+            Event::ServiceDown { .. } if view.awaits_service => true,
+            // What is wrong inside the guest outlasts a pause.
+            event => event.is_inside_guest() && !view.knows_guest,
+        };
+        let keys = self.history.open().map(|it| &it.key).filter(lasts);
+        keys.map(|it| (it.host.clone(), it.event.clone())).collect()
     }
 
     /// Whether nothing is about to be recorded.

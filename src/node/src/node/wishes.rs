@@ -17,8 +17,14 @@ use crate::admin::{NodeRole, word};
 const SIGN_WITHIN: Duration = Duration::from_secs(20);
 /// A copy that stays damaged asks after twice the time, up to the second one.
 const REPAIR_AFTER: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(600));
-/// A node that starts asks for a checkpoint if the newest is older than both.
-const OLD: (Duration, u64) = (Duration::from_secs(15), 1000);
+/// A node that starts asks for no checkpoint while the newest is younger.
+const OLD: Duration = Duration::from_secs(15);
+/// So many entries may take long to replay, whatever their rate.
+const MANY_ENTRIES: u64 = 1000;
+/// With open grants, an idle guest causes fewer entries than this.
+const IDLE_ENTRIES_PER_S: u64 = 3;
+/// A guest that only computes causes so many entries in five seconds.
+const BUSY_ENTRIES: u64 = 60;
 const START_WITHIN: Duration = Duration::from_secs(600);
 const ASK_EVERY: Duration = Duration::from_millis(500);
 
@@ -73,12 +79,16 @@ impl<L: Log> Node<L> {
             |seen: &Seen| seen.heartbeat.applied == Index(0) && u128::from(seen.age_ms) < 3 * ASK_EVERY.as_millis();
         let (state, now) = (self.replica.cluster_state(), self.statistics.committed_time);
         let newest = state.requested().filter(|it| Some(it.index) == state.stored());
-        if rows.iter().any(starts)
-            && newest.is_some_and(|it| Duration::from_nanos(now.0.saturating_sub(it.at.0)) > OLD.0)
+        if rows.iter().any(starts) && newest.is_some_and(|it| Duration::from_nanos(now.0.saturating_sub(it.at.0)) > OLD)
         {
             self.replica.wish_checkpoint();
         }
     }
+}
+
+/// Of a checkpoint of this `age`, which so many `entries` follow. The heartbeats tell no more about the guest's work.
+fn may_replay_long(age: Duration, entries: u64) -> bool {
+    age > OLD && entries > MANY_ENTRIES.min(IDLE_ENTRIES_PER_S * age.as_secs() + BUSY_ENTRIES)
 }
 
 /// Waits for a new checkpoint if the newest is old and enough nodes run. Whatever fails here, the node can replay the log instead.
@@ -103,8 +113,8 @@ pub(super) async fn before_loading(config: &Config, log: &AnyLog, incarnation: u
         });
         let Heartbeat { applied, time, .. } = others.first()?.heartbeat;
         let age = Duration::from_nanos(time.0.saturating_sub(old.at_ns));
-        let is_old =
-            age > OLD.0 && applied.0 > old.index.0 + OLD.1 && log.agreed().await.ok()?.pop()?.index == old.index;
+        let is_old = may_replay_long(age, applied.0.saturating_sub(old.index.0))
+            && log.agreed().await.ok()?.pop()?.index == old.index;
         (is_old
             && 2 * others.len() >= config.cluster.current_nodes().count()
             && begun.elapsed() < START_WITHIN.min(age / 2))
@@ -113,5 +123,17 @@ pub(super) async fn before_loading(config: &Config, log: &AnyLog, incarnation: u
         watched::wait_for("waiting for a new checkpoint of the other nodes");
         log.beat(&heartbeat).await.ok()?;
         tokio::time::sleep(ASK_EVERY).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_guest_that_only_computes_is_worth_a_checkpoint_although_it_causes_few_entries() {
+        let is_long = |seconds, per_second: u64| may_replay_long(Duration::from_secs(seconds), seconds * per_second);
+        assert!(is_long(16, 12) && is_long(60, 5) && is_long(16, 200) && is_long(600, 2));
+        assert!(!is_long(10, 200) && !is_long(16, 2) && !is_long(300, 2));
     }
 }

@@ -274,6 +274,32 @@ async fn the_members_keep_their_ports_open_while_the_roster_changes() {
 }
 
 #[tokio::test]
+async fn a_survey_asks_once_more_after_a_dropped_connection() {
+    let Some(members) = Members::start(false).await else {
+        return;
+    };
+    let _log = begun(&members).await;
+    members.wait("all", |all| all.iter().all(|it| it.state.is_up())).await;
+    for (dropped, is_up) in [(1, true), (2, false)] {
+        let mut url = Url::parse(&members.url).unwrap();
+        let (member, service) = (url.members[2].address, url.members[2].service());
+        let proxy = tokio::net::TcpListener::bind((service.ip(), 0)).await.unwrap();
+        let port = proxy.local_addr().unwrap().port() - (service.port() - member.port());
+        url.members[2].address.set_port(port);
+        tokio::spawn(async move {
+            for _ in 0..dropped {
+                drop(proxy.accept().await.unwrap());
+            }
+            let (mut near, _) = proxy.accept().await.unwrap();
+            let mut far = tokio::net::TcpStream::connect(service).await.unwrap();
+            let _ = tokio::io::copy_bidirectional(&mut near, &mut far).await; // the survey may reset its connection
+        });
+        let survey = of_members(&url.to_string(), MACHINE).await.unwrap();
+        assert_eq!(survey.is_up("c"), is_up, "{dropped}: {:?}", survey.member("c"));
+    }
+}
+
+#[tokio::test]
 async fn a_removed_member_votes_until_the_others_have_a_quorum_without_it() {
     let Some(mut members) = Members::start(false).await else {
         return;

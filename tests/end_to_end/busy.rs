@@ -30,18 +30,17 @@ fn votes_in_turns_find_wrong_bits_and_checkpoints_come_when_somebody_needs_one()
     flip_bits(lab.cluster.pid(1).unwrap());
     lab.wait("a split", || lab.log(0).contains("loading the last agreed state again"));
     lab.wait_answering();
+    in_default_guest("load compute");
     lab.wait_for_checkpoint();
 
-    let before = checkpoint(&lab, 0);
-    lab.call(|| {
-        lab.wait("a long replay", || {
-            let status = lab.cluster.status(0).unwrap();
-            status.committed > before + 1100 && status.checkpoints.unwrap().age_ms > 20_000
-        })
-    });
+    // Without traffic, few entries hold much work.
+    let status = |lab: &Lab| lab.cluster.status(0).unwrap();
+    lab.wait("a long replay", || status(&lab).checkpoints.unwrap().age_ms > 20_000);
+    let end = status(&lab).committed;
+    assert!(end < checkpoint(&lab, 0) + 1000);
     lab.cluster.start_node(2).unwrap();
     lab.wait_readiness(2, Readiness::Ready);
-    assert!(checkpoint(&lab, 2) > before + 1100);
+    assert!(checkpoint(&lab, 2) > end);
 
     flip_bits(lab.cluster.pid(2).unwrap());
     assert_eq!(wait_for_end(&mut lab, 2).0, Some(DIVERGENCE));

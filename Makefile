@@ -54,7 +54,6 @@ guest-debian: install-debian
 guest-pc: install-test
 	@tests/guests/pc/build >&2
 	@tests/guests/images/sata >&2
-	@tests/guests/debian/build --board pc-x86-64 --kernel >&2
 	@tests/guests/debian/build --board pc-x86-64 >&2
 
 guest-micropython: install-test

@@ -214,8 +214,9 @@ pub fn seeded(definition: &Definition, number: u64) -> Definition {
 }
 
 /// Where Debian's kernel is, with an initramfs that ends in a shell; `None` where they cannot be built, which is said.
+/// They are those of the whole guest, which `make` builds before the tests.
 pub fn debian() -> Option<PathBuf> {
-    built("debian/build", &["--kernel"])?.parent().map(Path::to_owned)
+    built("debian/build", &[])?.parent().map(Path::to_owned)
 }
 
 /// This test program on the oldest x86-64 processor there is, without LAHF, AVX, BMI, AES and SHA; its arguments follow. `None` on

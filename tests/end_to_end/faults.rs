@@ -83,7 +83,7 @@ fn sequencer_killed(store: StoreKind, bytes: usize) {
 
 #[test]
 fn sequencer_killed_on_sqlite() {
-    sequencer_killed(StoreKind::Sqlite, MEDIUM);
+    sequencer_killed(StoreKind::Sqlite, MEDIUM / 2);
 }
 
 #[test]

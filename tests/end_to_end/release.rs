@@ -27,9 +27,9 @@ struct Release {
 }
 
 impl Release {
-    /// It builds in a third of the time, but is too slow for a PC on the built-in store.
-    fn unoptimized(self) -> Self {
-        let build = vec![self.build[0], "debug"].leak();
+    /// With a `profile` of that script that builds sooner. None of them is fast enough for a PC on the built-in store.
+    fn built_as(self, profile: &'static str) -> Self {
+        let build = vec![self.build[0], profile].leak();
         Self { build, ..self }
     }
 }
@@ -120,7 +120,7 @@ fn upgrade_and_restart_hosts(lab: &mut Lab, client_goes_on: impl Fn(&Lab)) {
 /// The firmware needs no optimized node, so every run of CI can afford to build this one.
 #[test]
 fn three_hosts_of_the_latest_release_are_upgraded_and_rolled_back_under_a_connection() {
-    let release = LATEST.unoptimized();
+    let release = LATEST.built_as("firmware");
     let setup = Setup {
         guest: GuestKind::Freertos,
         guest_extra: "",
@@ -245,7 +245,8 @@ fn the_default_installation_of_0_2_is_upgraded_under_a_connection() {
 fn a_machine_of_0_2_gets_ports_only_when_the_operator_says_so() {
     for has_settings_in_log in [false, true] {
         let of_release = move || {
-            let Some((lab, _versions)) = start_release(WITHOUT_PORTS.unoptimized(), Setup::floating(StoreKind::Sqlite))
+            let Some((lab, _versions)) =
+                start_release(WITHOUT_PORTS.built_as("debug"), Setup::floating(StoreKind::Sqlite))
             else {
                 return;
             };

@@ -16,7 +16,7 @@ SLOTS = 20
 SLOTS_MIN = 5
 SLOTS_OF_A_CORE = 8
 # On the host of costs.txt. A slow one takes nearly three times as long.
-SLICE_S = 90
+SLICE_S = 60
 # Of a slow test that costs.txt lacks.
 UNKNOWN = Cost(120, 200)
 

@@ -14,7 +14,7 @@ from .costs import Cost
 class Slices(unittest.TestCase):
     def test_each_measured_slow_test_is_in_one_slice_that_is_short_and_builds_one_release_at_most(self):
         costs = {f"lab t{n}": Cost(1 + 7 * n, n * n % 90) for n in range(80)}
-        costs |= {f"end_to_end release::{name}": Cost(9, 9) for name in ("a", "of_0_2", "latest_release")}
+        costs |= {f"end_to_end release::{name}": Cost(9, 9) for name in ("a", "of_0_2", "three_hosts")}
         slow = [Test(name, [], is_ignored=True) for name in costs]
         others = [Test("lab fixed", []), Test("lab new", [], is_ignored=True), Test("lab play", [], is_ignored=True, excuse="for people")]
         with patch.dict(plan.COSTS, costs):

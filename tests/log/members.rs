@@ -47,6 +47,16 @@ async fn generation(members: &Members) -> u64 {
     status::members(&members.url, MACHINE).await.unwrap()[0].generation
 }
 
+/// As a node does. A new roster restarts each member's service, and no member is removed while one that stays does not answer.
+async fn follow(store: &Etcd, wanted: &Membership) {
+    let until = tokio::time::Instant::now() + TIMEOUT;
+    while let Err(error) = store.follow(wanted).await {
+        let is_early = matches!(&error, LogError::Unavailable(why) if why.contains("quorum needs"));
+        assert!(is_early && tokio::time::Instant::now() < until, "{error}");
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+}
+
 #[tokio::test]
 async fn the_member_with_a_flipped_bit_begins_anew_and_the_archives_stay() {
     let Some(mut members) = Members::start(false).await else {
@@ -240,7 +250,7 @@ async fn the_members_keep_their_ports_open_while_the_roster_changes() {
     };
     let change = async {
         let store = Etcd::open(&members.url, MACHINE, TIMEOUT, Missing::Refuse);
-        store.await.unwrap().follow(&wanted).await.unwrap();
+        follow(&store.await.unwrap(), &wanted).await;
         // Only the new service of a member tries no path to the removed host.
         loop {
             let survey = of_members(&members.url, MACHINE).await.unwrap();

@@ -95,7 +95,6 @@ check: dependencies install-lint
 	tests/lint/run
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy $(ALL) --all-targets -- -D warnings
-	tests/released/visible
 	$(CARGO) test $(ALL) --quiet --doc
 	$(CARGO) test $(ALL) --quiet --test licences
 	cd tests && python3 -m unittest --quiet suite.test

@@ -1,7 +1,7 @@
-//! The `quorate` program: see [`quorate::cli`].
+//! The `quorate` program: see [`quorate_cli`].
 
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    quorate::cli::main(std::env::args_os())
+    quorate_cli::main(std::env::args_os())
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::process::Command;
 
-use quorate::config::Config;
+use quorate_guest::settings::Config;
 
 #[path = "documents/metrics.rs"]
 mod metrics;
@@ -62,7 +62,7 @@ fn the_settings_in_the_handbook_are_valid() {
     let folder = tempfile::tempdir().unwrap();
     fs::write(folder.path().join("cluster.toml"), cluster).unwrap();
     fs::write(folder.path().join("node.toml"), node).unwrap();
-    let config = Config::load(&folder.path().join("node.toml")).unwrap();
+    let config = Config::at_start(&folder.path().join("node.toml")).unwrap();
     assert_eq!((config.node.as_str(), config.cluster.nodes.len()), ("a", 3));
 }
 

@@ -14,8 +14,6 @@
 
 #[path = "released/installed.rs"]
 mod installed;
-#[path = "released/d552e9f/items.rs"]
-mod items;
 #[path = "released/machines.rs"]
 mod machines;
 #[path = "released/offers.rs"]
@@ -29,16 +27,16 @@ use std::fmt::Write as _;
 use std::fs;
 
 use machine::{Definition, Machine, State};
-use quorate::config::Cluster;
-use quorate::guest::images::{GuestFiles, networks};
-use quorate::guest::{DeviceConfig, Guest, GuestAssembly, NetworkConfig};
-use quorate::log::order::Session;
-use quorate::log::signing::{NodeKey, PublicKeys};
-use quorate::log::{
+use quorate_guest::files::images::{GuestFiles, networks};
+use quorate_guest::settings::Cluster;
+use quorate_guest::state::{DeviceConfig, Guest, GuestAssembly, NetworkConfig};
+use quorate_protocol::log::order::Session;
+use quorate_protocol::log::signing::{NodeKey, PublicKeys};
+use quorate_protocol::log::{
     Act, AgreedTime, Button, Entry, Finding, Grant, Index, Input, InputId, Keys, NodeId, Operator, Payload, Row,
     SeatInput, Size, Step, Term, Version,
 };
-use quorate::store::checkpoints::{space_number, space_of};
+use quorate_store::checkpoints::{space_number, space_of};
 
 const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released");
 /// Versions whose processors computed otherwise: their states have the same digests here, and their entries are read and executed.

@@ -12,8 +12,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use harness::conversation::{EXTERNAL, emitted, firmware, record};
 use machine::Definition;
-use quorate::guest::{Care, DeviceConfig, Effect, Guest, NetworkConfig};
-use quorate::log::{AgreedTime, Entry, Grant, Input, InputId, Payload, StateDigest};
+use quorate_guest::state::{Care, DeviceConfig, Effect, Guest, NetworkConfig};
+use quorate_protocol::log::{AgreedTime, Entry, Grant, Input, InputId, Payload, StateDigest};
 
 const MAC: [u8; 6] = [2, 0, 0, 0, 0, 1];
 
@@ -25,6 +25,8 @@ fn definition() -> Option<Definition> {
         ram_bytes: 0,
         macs: vec![MAC],
         disks: vec![],
+        cd: None,
+        version_3: None,
         added: vec![],
         seed: [0; 32],
         start: machine::AgreedTime(1_000_000_000),
@@ -176,7 +178,7 @@ fn a_burst_waits_in_the_port_and_a_machine_without_one_counts_what_it_loses() {
     const PINGS: u16 = 900;
     let Some(definition) = definition() else { return };
     let network = network();
-    let without = DeviceConfig::new([0; 32], (&[], &[]), &[MAC], &network);
+    let without = DeviceConfig::of([0; 32], (&[], None, &[]), &[MAC], &network);
     for devices in [without.clone().with_ports(), without] {
         let genesis = Entry::genesis([7; 32], AgreedTime(1_000_000_000));
         let genesis = genesis.outlining("1".parse().unwrap(), devices.encode());
@@ -213,7 +215,7 @@ fn a_burst_waits_in_the_port_and_a_machine_without_one_counts_what_it_loses() {
 fn what_a_port_learns_of_a_bridged_guest_is_the_same_twice_and_after_every_cut() {
     let Some(definition) = definition() else { return };
     let network = [NetworkConfig::L2];
-    let devices = DeviceConfig::new([0; 32], (&[], &[]), &[MAC], &network).with_ports();
+    let devices = DeviceConfig::of([0; 32], (&[], None, &[]), &[MAC], &network).with_ports();
     let genesis = Entry::genesis([7; 32], AgreedTime(1_000_000_000));
     let mut last = genesis.outlining("1".parse().unwrap(), devices.encode());
     let [mut whole, mut cut] = [(); 2].map(|()| Guest::new(&definition, &network, None, &last).unwrap());

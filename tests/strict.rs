@@ -10,7 +10,7 @@ use std::time::Duration;
 use harness::postgres::{Options, Postgres};
 use machine::strict::{Operation, Register, Resource};
 use machine::{AgreedTime, Boot, Definition, Entry, Grant, Input, Machine, Ticks};
-use quorate::strict::open;
+use quorate_guest::strict::open;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Instructions of an entry.
@@ -37,6 +37,8 @@ fn definition(firmware: &str) -> Definition {
         ram_bytes: 0,
         macs: vec![[2, 0, 0, 0, 0, 1]],
         disks: vec![],
+        cd: None,
+        version_3: None,
         added: vec![],
         seed: [0; 32],
         start: AgreedTime(0),

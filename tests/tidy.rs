@@ -124,13 +124,13 @@ fn words(code: &str) -> impl Iterator<Item = &str> {
         .filter(|word| !word.is_empty())
 }
 
-/// A file's code without its comments, its inline tests, and the lines that only keep a released path.
+/// A file's code without its comments and its inline tests.
 fn code_of(file: &Path) -> String {
     let text = fs::read_to_string(file).unwrap();
     let (mut code, mut previous, mut is_test) = (String::new(), "", false);
     for line in text.lines().filter(|line| !line.trim_start().starts_with("//")) {
         is_test |= ["#[cfg(test)]", "#[test]"].contains(&previous) && line.ends_with('{');
-        if !is_test && !line.starts_with("pub use crate::compat::") {
+        if !is_test {
             code.extend(["\n", line]);
         }
         is_test &= line != "}";
@@ -230,43 +230,6 @@ fn modules_use_only_lower_ones() {
         for (module, used) in circles(arrows(&package)) {
             complaints.push(format!("{package}: {module} is in a circle: it uses {used:?}"));
         }
-    }
-    none_of(complaints);
-}
-
-#[test]
-fn the_product_uses_no_released_type_that_has_a_successor() {
-    let paths: [(&str, &[&str]); 7] = [
-        ("crate::", &["compat", "Definition"]),
-        ("machine::", &["Definition"]),
-        ("quorate_guest::", &["config"]),
-        ("import::", &["Import"]),
-        ("images::", &["narrow", "follow_networks"]),
-        ("fork::", &["fork", "Forked"]),
-        ("load::", &["Loader"]),
-    ];
-    let calls = [
-        ".into_cd(",
-        ".is_cd(",
-        "Version3::of",
-        ".definition(",
-        "copy.fit(",
-        "machine.change(",
-        "DeviceConfig::new",
-    ];
-    let mut complaints = Vec::new();
-    for file in files("rs") {
-        let (name, code) = (name(&file), code_of(&file));
-        if !name.contains("/src/") || name.contains("test") || name.contains("/compat") {
-            continue;
-        }
-        let own = name.starts_with("src/guest/").then_some(("crate::", &["config"][..]));
-        let named = paths
-            .into_iter()
-            .chain(own)
-            .flat_map(|(prefix, items)| names_after(prefix, &code).into_iter().filter(|it| items.contains(it)));
-        let used = named.chain(calls.into_iter().filter(|call| code.contains(call)));
-        complaints.extend(used.map(|item| format!("{name}: {item} is in a module compat: use its successor")));
     }
     none_of(complaints);
 }

@@ -128,6 +128,8 @@ fn options() -> Result<Options, Box<dyn std::error::Error>> {
             ram_bytes: 0,
             macs: vec![[0x52, 0x54, 0, 0, 0, 1]],
             disks: vec![],
+            cd: None,
+            version_3: None,
             added: vec![],
             seed: [7; 32],
             start: AgreedTime(1_700_000_000_000_000_000),

@@ -3,6 +3,7 @@
 //!
 //! Every access of the guest to a device passes [`Bus::access`]; nothing else reads or writes a register.
 
+use crate::Definition;
 pub use crate::access::{Access, Operation};
 use crate::board::{Board, Kind, Occupant, PortTarget, Ports, Wire, functions, vga_aliases};
 use crate::cpu::{Alias, GuestMemory};
@@ -10,7 +11,6 @@ use crate::devices::nic::{Loss, Losses, Offered};
 use crate::devices::virtio::input::Shape;
 use crate::devices::{Context, Device, DeviceInput, DeviceStateError, Emitted, pci, vga};
 use crate::disk::{Disk, Overlay};
-use crate::whole::{AsWhole, Definition};
 use crate::{AGENT_PORT, AgreedTime, FrameOut, RamSize, Scanout, SeatAction};
 
 /// The devices.
@@ -51,8 +51,7 @@ struct Slot {
 
 impl Bus {
     /// The devices of `board` after power on. The board takes `definition`.
-    pub fn new(board: &Board, definition: &impl AsWhole<Definition>) -> Self {
-        let definition = &*definition.whole();
+    pub fn new(board: &Board, definition: &Definition) -> Self {
         let placements: Vec<_> = board.placements(definition.options).collect();
         let slots = placements
             .iter()
@@ -76,9 +75,7 @@ impl Bus {
     }
 
     /// The definition has changed as [`Machine::change`](crate::Machine::change) allows. The board takes `after`.
-    pub fn change(&mut self, before: &impl AsWhole<Definition>, after: &impl AsWhole<Definition>) {
-        let before = &*before.whole();
-        let after = &*after.whole();
+    pub fn change(&mut self, before: &Definition, after: &Definition) {
         for slot in &mut self.slots {
             match (slot.kind.occupant(before), slot.kind.occupant(after)) {
                 (None, Some(_)) => *slot = Slot::new(slot.name, slot.kind, slot.wires, after),

@@ -4,21 +4,15 @@
 //! that is made from the changed definition has the same slots. The guest gets no interrupt for a new device: it finds the device when
 //! it scans its bus again, or when it boots.
 
+use crate::Definition;
 use crate::defined::Defined;
 use crate::definition::{self, DefinitionError};
 use crate::disk::Disk;
-use crate::whole::Definition;
 use crate::{Added, Machine};
 
 impl Machine {
     /// The same as [`Machine::change`], with the `cd` of a built-in drive.
-    #[doc(hidden)]
-    pub fn change_devices(
-        &mut self,
-        macs: &[[u8; 6]],
-        disks: &[Disk],
-        cd: Option<&Disk>,
-    ) -> Result<(), DefinitionError> {
+    pub fn change(&mut self, macs: &[[u8; 6]], disks: &[Disk], cd: Option<&Disk>) -> Result<(), DefinitionError> {
         let Defined { board, boot, .. } = &self.defined;
         let before = &self.defined.definition;
         let mut after = Definition {

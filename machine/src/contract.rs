@@ -233,7 +233,6 @@ impl Added {
     }
 
     /// The order in which one change adds the NICs and the disks with these numbers.
-    #[doc(hidden)]
     pub fn in_order(nics: std::ops::Range<usize>, disks: std::ops::Range<usize>) -> impl Iterator<Item = Added> {
         nics.map(|_| Added::Card).chain(disks.map(|_| Added::Disk))
     }

@@ -1,8 +1,8 @@
 //! What a running machine keeps of its definition: enough to add devices, and the digests.
 
+use crate::Definition;
 use crate::board::Board;
 use crate::definition::BootDigest;
-use crate::whole::Definition;
 use crate::{Boot, Digest};
 
 /// What a machine keeps of its definition.

@@ -54,20 +54,17 @@ impl Machine {
     }
 
     /// Whether it has the guest agent's port, and a real-time clock that follows [`Machine::set_real_time`].
-    #[doc(hidden)]
     pub fn is_version_4(&self) -> bool {
         self.defined.definition.is_version_4()
     }
 
     /// Whether a guest that boots finds a date.
-    #[doc(hidden)]
     pub fn has_real_time_clock(&self) -> bool {
         let mut devices = self.defined.board.devices.iter();
         devices.any(|device| matches!(device.kind, Kind::Cmos | Kind::Pl031))
     }
 
     /// Whether any processor is in ring 3, or at EL0. A node asks after each entry.
-    #[doc(hidden)]
     pub fn runs_user_code(&self) -> bool {
         match &self.cpu {
             Processor::CortexA53(cpu) => cpu.is_in_user_mode(),

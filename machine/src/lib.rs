@@ -26,6 +26,8 @@
 //!     ram_bytes: 32 << 20,
 //!     macs: vec![],
 //!     disks: vec![],
+//!     cd: None,
+//!     version_3: None,
 //!     added: vec![],
 //!     seed: [0; 32],
 //!     start: AgreedTime(0),
@@ -47,7 +49,6 @@ pub mod board;
 pub mod boot;
 pub mod bus;
 mod change;
-mod compat;
 mod contract;
 mod core;
 pub mod cortexm;
@@ -75,26 +76,19 @@ pub mod strict;
 mod system;
 mod time;
 mod version_3;
-#[doc(hidden)]
-pub mod whole;
 pub mod x86;
 
-pub use compat::Definition;
 pub use contract::*;
-#[doc(hidden)]
 pub use cpu::CODE_BUFFER_BYTES_MIN;
 pub use cpu::x86_64::CpuModel;
 pub use cpu::{CPUS_MAX, ENGINE_ID, fastest_model, host_direct_level, host_lacks_for_v3, host_processor};
-pub use definition::DefinitionError;
+pub use definition::{Definition, DefinitionError};
 pub use digest::Digest;
 pub use failure::{FAILURE_CHARS_MAX, caught};
-#[doc(hidden)]
 pub use host_files::open_host_files;
 pub use machine::{Counters, Machine};
-#[doc(hidden)]
 pub use machine::{Disturbance, Flush};
 pub use pieces::Pieces;
-#[doc(hidden)]
 pub use revision::Revision;
 pub use screen::{PIXEL_BYTES, Picture, Scanout, ScreenDevice, Screens};
 pub use smp::Helper;
@@ -102,5 +96,4 @@ pub use snapshots::{SNAPSHOTS_MAX, SnapshotInfo};
 pub use state::StateError;
 pub use system::Trace;
 pub use time::TIME_MAX;
-#[doc(hidden)]
 pub use version_3::{AGENT_PORT, Version3};

@@ -20,6 +20,7 @@ mod generation;
 
 pub use disturbance::{Disturbance, Flush};
 
+use crate::Definition;
 use crate::arm64;
 use crate::arm64::cores::Cores;
 use crate::board::{Architecture, Board, Kind};
@@ -45,7 +46,6 @@ use crate::snapshots::Snapshots;
 use crate::strict::{Accesses, Hal, HalError, Observed};
 use crate::system::{System, Trace};
 use crate::time::Span;
-use crate::whole::{AsWhole, Definition};
 use crate::x86;
 use crate::x86::chipset::{Chipset, Generation, Hypervisor};
 use crate::{Activity, AgreedTime, BoardOptions, Entry, FrameOut, Grant, Input, Outputs, Ticks, failure};
@@ -87,15 +87,13 @@ pub struct Machine {
 
 impl Machine {
     /// A machine as it is switched on.
-    pub fn new(definition: &impl AsWhole<Definition>) -> Result<Self, DefinitionError> {
+    pub fn new(definition: &Definition) -> Result<Self, DefinitionError> {
         Self::with_code_buffer(definition, None)
     }
 
     /// The same, with another size of the engine's buffer of translated code, which must not show in any digest. For
     /// tests.
-    #[doc(hidden)]
-    pub fn with_code_buffer(definition: &impl AsWhole<Definition>, mib: Option<u16>) -> Result<Self, DefinitionError> {
-        let definition = &*definition.whole();
+    pub fn with_code_buffer(definition: &Definition, mib: Option<u16>) -> Result<Self, DefinitionError> {
         Self::with_processor(definition, |board, memory| {
             let count = definition.options.cpus.map_or(1, |cpus| cpus.max);
             // Otherwise the engine ends the process without a word that helps.
@@ -138,8 +136,7 @@ impl Machine {
     ///
     /// # Errors
     /// Those of [`Machine::new`], and that the board has no strict mode.
-    pub fn strict(definition: &impl AsWhole<Definition>, hal: Box<dyn Hal>) -> Result<Self, DefinitionError> {
-        let definition = &*definition.whole();
+    pub fn strict(definition: &Definition, hal: Box<dyn Hal>) -> Result<Self, DefinitionError> {
         Self::with_processor(definition, |board, memory| match board.architecture {
             Architecture::CortexM0 => {
                 let observed = Observed::new(memory, &board.regions(definition), hal);
@@ -209,7 +206,6 @@ impl Machine {
 
     /// Applies an entry in which the engine is known to crash. `goes_on` gets the frames that the guest has sent since its last call. When
     /// it says no, or else at the entry's end, the machine fails for the reason `why`.
-    #[doc(hidden)]
     pub fn apply_and_fail(
         &mut self,
         entry: &Entry,
@@ -293,13 +289,11 @@ impl Machine {
     }
 
     /// How many of these frames NIC `nic` would not lose for lack of room.
-    #[doc(hidden)]
     pub fn room_for<'a>(&self, nic: u8, mut frames: impl Iterator<Item = &'a [u8]>) -> usize {
         self.system.bus.room_for(nic, &mut frames)
     }
 
     /// The frames that NIC `nic` has lost.
-    #[doc(hidden)]
     pub fn losses(&self, nic: u8) -> crate::devices::nic::Losses {
         self.system.bus.losses(nic)
     }
@@ -342,7 +336,6 @@ impl Machine {
 
     /// Real time is `ahead_ns` ahead of agreed time, which the real-time clock of hardware version 4 shows. That is no part of the
     /// machine's state, so call this before each entry.
-    #[doc(hidden)]
     pub fn set_real_time(&mut self, ahead_ns: i64) {
         if self.defined.definition.is_version_4() {
             self.system
@@ -352,14 +345,12 @@ impl Machine {
     }
 
     /// A PC's hypervisor takes Microsoft's name, without which Linux does not use the interface. For tests.
-    #[doc(hidden)]
     pub fn pose_as_hyper_v(&mut self) {
         let hypervisor = self.system.core.chipset().hypervisor.as_mut();
         hypervisor.expect("hardware version 3 has one").poses_as_hyper_v = true;
     }
 
     /// A PC goes on with `revision`. A new machine has the latest one.
-    #[doc(hidden)]
     pub fn set_revision(&mut self, revision: Revision) {
         if self.revision != revision && self.cpu.is_x86() {
             self.revision = revision;
@@ -368,7 +359,6 @@ impl Machine {
     }
 
     /// The one that it has.
-    #[doc(hidden)]
     pub fn revision(&self) -> Revision {
         self.revision
     }

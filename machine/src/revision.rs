@@ -1,7 +1,6 @@
 //! The revision of a PC's processor. All compute the same results, but count them differently, so all nodes must have the same one.
 
 /// What a PC's processor counts, and when it reads its page tables. Other boards have only the first.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Revision {
     /// That of release 0.2.0, and of each state that names none.

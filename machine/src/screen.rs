@@ -274,7 +274,6 @@ impl Picture {
 
     /// `before` with another `size`, in which the ascending `rows` have these `pixels`. Other rows that it lacks are undefined.
     /// `None`: rows and pixels do not fit each other, or no screen has this size.
-    #[doc(hidden)]
     pub fn patched(before: Option<&Picture>, size: [u16; 2], rows: &[u16], pixels: &[u8]) -> Option<Picture> {
         let row_bytes = usize::from(size[0]) * PIXEL_BYTES;
         let is_possible = (1..=*Screens::WIDTHS.end()).contains(&size[0]) && size[1] <= *Screens::HEIGHTS.end();

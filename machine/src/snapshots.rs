@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::Definition;
 use crate::disk::{Overlay, Slots};
-use crate::whole::Definition;
 use crate::{AgreedTime, Digest};
 
 /// A machine keeps so many snapshots at most.

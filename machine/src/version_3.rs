@@ -7,14 +7,12 @@ use serde::{Deserialize, Serialize};
 pub(crate) const NAME: &str = "pc-x86-64,hardware=";
 
 /// The number of the guest agent's serial port in inputs and outputs. It leaves room for further UARTs.
-#[doc(hidden)]
 pub const AGENT_PORT: u8 = 8;
 
 /// The rate of the time stamp counter, which is 1 GHz before version 4. Windows Server asks for 1.4 GHz.
 pub(crate) const VERSION_4_GHZ: u8 = 2;
 
 /// A PC that has all of version 2, and what drivers of other systems than Linux expect.
-#[doc(hidden)]
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Version3 {

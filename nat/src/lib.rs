@@ -70,7 +70,6 @@ pub mod packet;
 pub mod refusal;
 pub mod rule;
 pub mod state;
-#[doc(hidden)]
 pub mod stations;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod testing;

@@ -46,7 +46,6 @@ pub struct View {
 }
 
 /// What makes one view out of another, so that another process can follow the views.
-#[doc(hidden)]
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ViewChange {
     /// `None`: they stay.
@@ -60,7 +59,6 @@ pub struct ViewChange {
 
 impl View {
     /// The parts that this view does not share with `before`.
-    #[doc(hidden)]
     pub fn change_since(&self, before: Option<&View>) -> ViewChange {
         let is_new = before.is_none_or(|before| !Arc::ptr_eq(&before.settings, &self.settings));
         ViewChange {
@@ -74,7 +72,6 @@ impl View {
     }
 
     /// The reverse of [`View::change_since`]. `None`: `change` is impossible.
-    #[doc(hidden)]
     pub fn changed(before: Option<&View>, change: ViewChange) -> Option<View> {
         Some(View {
             settings: match change.settings {

@@ -187,7 +187,6 @@ impl Ingress {
     }
 
     /// The same with these limits for groups. A guest that `has_any_mac` may use other MAC addresses than its NIC's.
-    #[doc(hidden)]
     #[must_use]
     pub fn as_port(mut self, rates: GroupRates, has_any_mac: bool) -> Ingress {
         (self.groups, self.known.has_any_mac) = (Some(Groups::new(rates)), has_any_mac);
@@ -195,19 +194,16 @@ impl Ingress {
     }
 
     /// The guest has these addresses and groups now.
-    #[doc(hidden)]
     pub fn set_inside(&mut self, inside: Inside) {
         self.known.inside = inside;
     }
 
     /// The IPv4 addresses of a bridged guest.
-    #[doc(hidden)]
     pub fn addresses(&self) -> Vec<Ipv4Addr> {
         Vec::from_iter(self.known.inside.addresses.iter().copied().map(Ipv4Addr::from))
     }
 
     /// How much room the NIC's port has, in thousandths: see [`Ingress::set_queue_left`].
-    #[doc(hidden)]
     pub fn set_port_left(&mut self, permille: u32) {
         self.gate.set_port_left(permille);
     }
@@ -232,7 +228,6 @@ impl Ingress {
     }
 
     /// The guest sends this packet or frame, through whichever node.
-    #[doc(hidden)]
     pub fn note_output(&mut self, output: &[u8]) {
         self.note_source(output);
         match self.mode {
@@ -247,7 +242,6 @@ impl Ingress {
     }
 
     /// The IPv4 addresses to which the guest has sent last.
-    #[doc(hidden)]
     pub fn correspondents(&self) -> impl Iterator<Item = Ipv4Addr> {
         self.correspondents.addresses()
     }
@@ -301,7 +295,6 @@ impl Ingress {
     }
 
     /// Why [`Ingress::frame_for`] has no frame for this `output`.
-    #[doc(hidden)]
     pub fn refusal_of(&self, output: &[u8]) -> &'static str {
         match (&self.mode, Ethernet::parse(output)) {
             (Mode::L2 { .. }, Ok(frame)) if frame.to.is_bridge_local() => "bridge-local",

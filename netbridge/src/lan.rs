@@ -122,7 +122,6 @@ impl Lan {
     }
 
     /// Asks who has `address`. Whoever answers is a [`Heard::Rival`].
-    #[doc(hidden)]
     pub fn ask(&self, address: IpAddr) {
         self.send(&match address {
             IpAddr::V4(address) => arp::probe(address, self.mac),

@@ -44,11 +44,9 @@ pub mod devices;
 pub mod discovery;
 pub mod duplicate_ack;
 pub mod egress;
-#[doc(hidden)]
 pub mod groups;
 pub mod guard;
 pub mod ingress;
-#[doc(hidden)]
 pub mod inside;
 pub mod lan;
 pub mod limits;
@@ -57,10 +55,8 @@ pub mod mac;
 pub mod namespace;
 pub mod neighbours;
 pub mod pcapng;
-#[doc(hidden)]
 pub mod ping;
 pub mod port;
-#[doc(hidden)]
 pub mod probe;
 mod sources;
 pub mod speaker;

@@ -65,13 +65,11 @@ impl LinkWatch {
     }
 
     /// Whether the bridge with this index runs the spanning tree protocol. It then blocks a port that gets a carrier, for half a minute.
-    #[doc(hidden)]
     pub fn has_stp(&self, bridge: u32) -> bool {
         self.describe(bridge).is_ok_and(|bridge| bridge.has_stp)
     }
 
     /// How many frames the kernel has not sent on this interface. On a TAP, these are frames for its reader. `None`: it has no carrier.
-    #[doc(hidden)]
     pub fn unsent_frames(&self, name: &str) -> Option<u64> {
         self.describe(self.0.index(name).ok()?).ok()?.unsent_frames
     }

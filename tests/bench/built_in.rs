@@ -9,8 +9,8 @@ use harness::lab::{Lab, Setup, StoreKind, guest};
 use harness::network::Layout;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use quorate::demo::client::{Conversation, Pace};
-use quorate::demo::topology::EXTERNAL;
+use quorate_demo::client::{Conversation, Pace};
+use quorate_demo::topology::EXTERNAL;
 
 use crate::over_release::{self, Program};
 use crate::throughput::{CUBIC, SINKS, listen, push};

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use harness::lab::guests::in_default_guest;
 use harness::lab::{Lab, Setup, StoreKind};
 use harness::shell::sh;
-use quorate::demo::client::{Conversation, Pace};
-use quorate::demo::topology::switch::FLOATING;
+use quorate_demo::client::{Conversation, Pace};
+use quorate_demo::topology::switch::FLOATING;
 
 use crate::default_installation::{Booted, finish, start, start_echo};
 use crate::sizes::{both, write_command};

@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 use harness::flip::flip_bits;
 use harness::lab::{Lab, Setup, TIMEOUT};
 use harness::terminal::Terminal;
-use quorate::admin::Status;
-use quorate::demo::client::{Conversation, Pace};
-use quorate::demo::topology::EXTERNAL;
+use quorate_demo::client::{Conversation, Pace};
+use quorate_demo::topology::EXTERNAL;
+use quorate_node::admin::Status;
 
 use crate::over_release::{self, Program};
 use crate::services::{search, search_at_most, serve};

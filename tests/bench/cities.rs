@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use harness::lab::{GuestKind, Lab, Setup, TIMEOUT, guest};
-use quorate::demo::client::{Conversation, Pace};
-use quorate::demo::topology::EXTERNAL;
+use quorate_demo::client::{Conversation, Pace};
+use quorate_demo::topology::EXTERNAL;
 
 use crate::throughput::{CUBIC, SINKS, listen, push};
 use crate::{Figures, apart, clock, median, setups};

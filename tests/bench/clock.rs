@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use harness::lab::guests::firmware;
 use harness::lab::{Lab, Setup};
 use machine::{AgreedTime, Boot, Definition, Entry, Grant, Input, Machine, Ticks};
-use quorate::admin::Client;
+use quorate_node::admin::Client;
 
 use crate::noise::Noise;
 use crate::{Figures, naive, over_release, setups};
@@ -93,6 +93,8 @@ fn local_ticks_per_s(time: Duration) -> f64 {
         ram_bytes: 0,
         macs: vec![[2, 0, 0, 0, 0, 1]],
         disks: vec![],
+        cd: None,
+        version_3: None,
         added: vec![],
         seed: [0; 32],
         start: AgreedTime(0),

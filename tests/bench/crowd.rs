@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use harness::lab::guests::in_default_guest;
 use harness::lab::{Lab, StoreKind, TIMEOUT};
 use harness::shell::sh;
-use quorate::demo::topology::inside;
+use quorate_demo::topology::inside;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::oneshot;
 

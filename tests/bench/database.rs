@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use harness::lab::{Lab, Setup, StoreKind, TIMEOUT as LAB_TIMEOUT};
 use harness::large::{self, CHECKPOINTS, CONTENT_BYTES, ENTRY_BYTES, Size};
 use harness::postgres::{Options, Postgres};
-use quorate::log::{Appended, Entry, Grant, Index, Log, Term};
-use quorate::store::{AnyLog, Missing, Removal, TIMEOUT, migrate, open};
+use quorate_protocol::log::{Appended, Entry, Grant, Index, Log, Term};
+use quorate_store::{AnyLog, Missing, Removal, TIMEOUT, migrate, open};
 
 use crate::{Figures, apart, median};
 
@@ -58,7 +58,7 @@ fn gateway_hangs() -> Vec<Duration> {
 }
 
 fn genesis() -> Entry {
-    Entry::genesis([7; 32], quorate::log::AgreedTime(1))
+    Entry::genesis([7; 32], quorate_protocol::log::AgreedTime(1))
 }
 
 /// Appends entries in a row, and returns the median time in ms.

@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 use harness::lab::guests::in_default_guest;
 use harness::lab::{GuestKind, HARDWARE_OF_0_2, HARDWARE_OF_0_3, Lab, Setup, StoreKind, TIMEOUT, debian_on, python};
 use machine::CpuModel;
-use quorate::config::PC_CPU;
-use quorate::demo::debian::{Boot, Debian, DebianError};
-use quorate::demo::topology::switch::FLOATING;
-use quorate::guest::solo::Solo;
+use quorate_demo::debian::{Boot, Debian, DebianError};
+use quorate_demo::topology::switch::FLOATING;
+use quorate_guest::files::solo::Solo;
+use quorate_guest::settings::PC_CPU;
 use tempfile::TempDir;
 
 use crate::built_in::{end, gap};

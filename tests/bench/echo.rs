@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use harness::lab::{Lab, Setup, StoreKind, guest};
-use quorate::demo::client::{Conversation, Pace};
+use quorate_demo::client::{Conversation, Pace};
 
 use crate::over_release::Program;
 use crate::throughput::start;

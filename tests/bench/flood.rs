@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use harness::flood::{forged_syns, station};
 use harness::lab::{Lab, Setup, guest};
-use quorate::demo::client::{Conversation, Pace};
-use quorate::demo::topology::{TAP, node};
+use quorate_demo::client::{Conversation, Pace};
+use quorate_demo::topology::{TAP, node};
 
 use crate::{Figures, setups};
 

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use harness::lab::{Lab, Setup, StoreKind, guest};
-use quorate::demo::topology::inside;
+use quorate_demo::topology::inside;
 
 use crate::{Figures, apart, key, setups};
 

@@ -14,7 +14,7 @@
 use std::time::{Duration, Instant};
 
 use harness::lab::{Lab, Setup, StoreKind, TIMEOUT, guest};
-use quorate::demo::client::{Conversation, Pace, Transcript};
+use quorate_demo::client::{Conversation, Pace, Transcript};
 
 use crate::over_release::{self, Program};
 use crate::{Figures, apart, key};

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use quorate::demo::postgres::find_programs;
+use quorate_demo::postgres::find_programs;
 
 /// One line for people.
 pub fn describe() -> String {

@@ -8,8 +8,8 @@ use harness::lab::TIMEOUT;
 use harness::shell::printed;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use quorate::demo::topology::switch::{self, Attachment, FLOATING};
-use quorate::demo::topology::{UPLINK, inside, isolate, node, spawn};
+use quorate_demo::topology::switch::{self, Attachment, FLOATING};
+use quorate_demo::topology::{UPLINK, inside, isolate, node, spawn};
 
 const EVERY: Duration = Duration::from_millis(5);
 
@@ -29,7 +29,7 @@ pub fn gaps(faults: usize) -> Vec<Duration> {
         for (option, name) in [("--use-file", "conf"), ("--pid", "pid"), ("--vrrp_pid", "vrrp")] {
             command.arg(option).arg(file(name));
         }
-        quorate::node::lifetime::tie(&mut command);
+        quorate_node::node::lifetime::tie(&mut command);
         spawn(&node(host), &mut command).expect("the benchmarks need keepalived")
     };
     let daemons = [0, 1, 2].map(start);

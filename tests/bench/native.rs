@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use harness::lab::guests::{built_with, debian_on};
-use quorate::demo::debian::Boot;
+use quorate_demo::debian::Boot;
 
 use crate::qemu::{PC_V3, Qemu};
 use crate::shell::Shell;

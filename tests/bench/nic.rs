@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use harness::lab::{GuestKind, Lab, Setup, TIMEOUT, ip};
 use harness::terminal::Terminal;
-use quorate::demo::client::connect_from;
-use quorate::demo::topology::{EXTERNAL, SEGMENT_CLIENT, TAP, inside, node};
+use quorate_demo::client::connect_from;
+use quorate_demo::topology::{EXTERNAL, SEGMENT_CLIENT, TAP, inside, node};
 
 use crate::noise::{process_s, process_times};
 use crate::throughput::{BYTES, CUBIC, SINKS, at, push_into};

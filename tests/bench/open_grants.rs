@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use harness::lab::busy::BusyGuest;
 use harness::lab::guests::in_default_guest;
 use harness::lab::{Lab, TIMEOUT};
-use quorate::demo::topology::inside;
+use quorate_demo::topology::inside;
 
 use crate::spent::Spent;
 use crate::{Figures, apart, latest, median};

@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use harness::lab::guests::debian_on;
 use harness::lab::{GuestKind, Lab, Setup};
-use quorate::demo::ssh;
-use quorate::demo::topology::EXTERNAL;
+use quorate_demo::ssh;
+use quorate_demo::topology::EXTERNAL;
 
 use crate::throughput::{BYTES, CUBIC, SINKS, SOURCES, at, listen, pull, push};
 use crate::turns::{Turn, in_turns, median_ratio};

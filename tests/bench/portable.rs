@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use harness::lab::gray::start_wrapped;
 use harness::lab::{Setup, StoreKind};
-use quorate::demo::topology::switch::FLOATING;
+use quorate_demo::topology::switch::FLOATING;
 
 use crate::default_installation::{Booted, finish};
 use crate::services::{search, serve};

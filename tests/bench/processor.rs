@@ -9,8 +9,8 @@ use std::time::Duration;
 use harness::lab::guests::debian_on;
 use harness::lab::{GuestKind, Lab, Setup, built, debian};
 use harness::terminal::Terminal;
-use quorate::demo::debian::{Boot, First, Parts};
-use quorate::demo::topology::{Topology, isolate};
+use quorate_demo::debian::{Boot, First, Parts};
+use quorate_demo::topology::{Topology, isolate};
 
 use crate::noise::process_s;
 use crate::qemu::{ARM64, Model, PC, Qemu};

@@ -5,8 +5,8 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use harness::terminal::Terminal;
-use quorate::demo::debian::{First, Parts};
-use quorate::demo::topology::{TAP, node, spawn};
+use quorate_demo::debian::{First, Parts};
+use quorate_demo::topology::{TAP, node, spawn};
 
 use crate::noise::process_s;
 use crate::shell::{ENDED, script};

@@ -8,7 +8,7 @@ use harness::lab::Setup;
 use harness::lab::gray::start_wrapped;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use quorate::demo::topology::{inside, node};
+use quorate_demo::topology::{inside, node};
 
 use crate::Figures;
 use crate::spent::{Spent, written_bytes};

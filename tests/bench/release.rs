@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use harness::lab::guests::built_with;
 use harness::lab::{HARDWARE_OF_0_2, Setup, StoreKind};
-use quorate::demo::client::{Conversation, Pace};
+use quorate_demo::client::{Conversation, Pace};
 
 use crate::default_installation::{Booted, finish, power_gap, start, start_echo};
 use crate::spent::Spent;

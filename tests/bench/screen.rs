@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use harness::lab::{GuestKind, Lab, Setup};
 use harness::terminal::Terminal;
 use harness::viewer::Viewer;
-use quorate::screen::socket_path;
+use quorate_node::screen::socket_path;
 
 use crate::{Figures, apart, setups};
 

@@ -5,10 +5,10 @@ use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
 use harness::lab::{Lab, Setup, debian, ip, python};
-use quorate::demo::debian::{Boot, Parts};
-use quorate::demo::s3::S3;
-use quorate::demo::topology::{EXTERNAL, TAP, Topology, inside, isolate, node, spawn, uplink_address};
-use quorate::demo::transactions::{Client, MAIL};
+use quorate_demo::debian::{Boot, Parts};
+use quorate_demo::s3::S3;
+use quorate_demo::topology::{EXTERNAL, TAP, Topology, inside, isolate, node, spawn, uplink_address};
+use quorate_demo::transactions::{Client, MAIL};
 
 use crate::qemu::{ARM64, Model, Qemu};
 use crate::{Figures, apart, setups};

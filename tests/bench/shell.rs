@@ -1,6 +1,6 @@
 //! Debian's shell on the serial line of a machine that this process runs.
 
-use quorate::guest::solo::Solo;
+use quorate_guest::files::solo::Solo;
 
 use crate::noise::process_s;
 

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use harness::lab::{GuestKind, Lab, Setup, StoreKind};
 use harness::traffic::Guest;
-use quorate::demo::client::connect;
+use quorate_demo::client::connect;
 
 use crate::{Figures, apart, median};
 

@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use harness::lab::guests::directory_client;
 use harness::lab::{Lab, guest};
-use quorate::config::{create_key_file, read_node_key};
-use quorate::demo::topology::peer_address;
+use quorate_demo::topology::peer_address;
+use quorate_guest::settings::{create_key_file, read_node_key};
 
 use crate::over_release::{self, Program};
 use crate::{Figures, setups};

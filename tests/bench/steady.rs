@@ -9,13 +9,13 @@ use std::time::{Duration, Instant};
 use harness::lab::busy::{BusyGuest, Call, INSTALL, rest};
 use harness::lab::guests::{built, in_default_guest};
 use harness::lab::{Lab, Setup, StoreKind};
-use quorate::config::Cluster;
-use quorate::demo::cluster::Spec;
-use quorate::demo::debian::Debian;
-use quorate::demo::topology::inside;
-use quorate::guest::images::GuestFiles;
-use quorate::guest::solo::Solo;
-use quorate::log::AgreedTime;
+use quorate_demo::cluster::Spec;
+use quorate_demo::debian::Debian;
+use quorate_demo::topology::inside;
+use quorate_guest::files::images::GuestFiles;
+use quorate_guest::files::solo::Solo;
+use quorate_guest::settings::Cluster;
+use quorate_protocol::log::AgreedTime;
 
 use crate::default_installation::{Booted, finish};
 use crate::shell::Shell;
@@ -173,7 +173,7 @@ fn alone(guest: &BusyGuest) -> Shell {
     let mut machine = Solo::new(
         &cluster,
         &GuestFiles::open(&cluster).unwrap(),
-        AgreedTime(quorate::clock::wall_ns()),
+        AgreedTime(quorate_host::clock::wall_ns()),
     )
     .unwrap();
     machine.use_latest_revision();

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use harness::lab::guests::firmware;
 use harness::postgres::{Options, Postgres};
-use quorate::config::Cluster;
-use quorate::guest::images::GuestFiles;
-use quorate::strict;
-use quorate::strict::compare::Comparison;
+use quorate_guest::files::images::GuestFiles;
+use quorate_guest::settings::Cluster;
+use quorate_guest::strict;
+use quorate_guest::strict::compare::Comparison;
 
 use crate::Figures;
 

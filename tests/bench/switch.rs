@@ -9,7 +9,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
 use harness::lab::{Lab, Setup, StoreKind, TIMEOUT};
-use quorate::demo::topology::inside;
+use quorate_demo::topology::inside;
 use socket2::{Domain, Socket, Type};
 
 use crate::Figures;

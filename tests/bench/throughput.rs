@@ -8,11 +8,11 @@ use std::net::{IpAddr, Ipv4Addr, Shutdown, SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
 use harness::lab::{Lab, Setup, StoreKind, debian, python};
-use quorate::demo::client::{Conversation, Pace, connect};
-use quorate::demo::s3::S3;
-use quorate::demo::ssh;
-use quorate::demo::topology::EXTERNAL;
-use quorate::demo::transactions::{Client, MAIL};
+use quorate_demo::client::{Conversation, Pace, connect};
+use quorate_demo::s3::S3;
+use quorate_demo::ssh;
+use quorate_demo::topology::EXTERNAL;
+use quorate_demo::transactions::{Client, MAIL};
 use rand::Rng;
 
 use crate::over_release::Program;

@@ -5,9 +5,9 @@ use std::net::{Ipv4Addr, Shutdown};
 use std::time::{Duration, Instant};
 
 use harness::lab::{GuestKind, Lab, Setup, TIMEOUT, debian};
-use quorate::demo::client::connect;
-use quorate::demo::ssh;
-use quorate::demo::topology::EXTERNAL;
+use quorate_demo::client::connect;
+use quorate_demo::ssh;
+use quorate_demo::topology::EXTERNAL;
 use rand::Rng;
 
 use crate::services::{GUEST, beside_qemu};

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use harness::flip::flip_bits;
 use harness::lab::{Lab, Setup, TIMEOUT, rounds};
-use quorate::demo::topology::EXTERNAL;
+use quorate_demo::topology::EXTERNAL;
 
 use crate::over_release::{self, Program};
 use crate::services::search_at_most;

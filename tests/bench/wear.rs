@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use harness::lab::Lab;
 use harness::lab::busy::BusyGuest;
 use harness::lab::guests::{built_with, in_default_guest};
-use quorate::replica::Readiness;
+use quorate_protocol::replica::Readiness;
 
 use crate::spent::Spent;
 use crate::steady::{KEY_VALUE, RAM_MB, start};

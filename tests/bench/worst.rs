@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate::replica::grants;
+use quorate_protocol::replica::grants;
 
 use crate::support::bad_guests::{Board, entry_of, watch_all};
 use crate::{Figures, median};

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use quorate::config::create_key_file;
+use quorate_guest::settings::create_key_file;
 
 use crate::{CLUSTER, NODE, fails, prints};
 

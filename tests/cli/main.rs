@@ -8,9 +8,9 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
-use quorate::config::Config;
-use quorate::log::{AgreedTime, Appended, Entry, Grant, Index, Log, Term};
-use quorate::store::{Missing, TIMEOUT, migrate, open};
+use quorate_guest::settings::Config;
+use quorate_protocol::log::{AgreedTime, Appended, Entry, Grant, Index, Log, Term};
+use quorate_store::{Missing, TIMEOUT, migrate, open};
 
 const NODE: &str = "node = \"a\"\nstate_dir = \"state\"\n[tap]\nname = \"tap0\"\n";
 const CLUSTER: &str = r#"machine = "door"
@@ -263,7 +263,7 @@ fn the_log_is_made_shown_and_verified() {
         let log = open(&url, "door", TIMEOUT, Missing::Create).await.expect("open");
         let genesis = Entry::genesis([1; 32], AgreedTime(5_000));
         log.genesis(genesis.to_row()).await.expect("stored");
-        let keys = Config::load(&folder.path().join("node.toml")).expect("settings");
+        let keys = Config::at_start(&folder.path().join("node.toml")).expect("settings");
         let keys = keys.keys(genesis.chain.0).expect("the cluster's key");
         let mut last = genesis;
         for id in 1..=20 {

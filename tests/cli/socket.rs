@@ -6,8 +6,8 @@ use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate::admin::{AdminBackend, AdminServer, Authority, DigestAt, Feed, Readmitted, Refusal, Status};
-use quorate::log::{Index, Order, Payload};
+use quorate_node::admin::{AdminBackend, AdminServer, Authority, DigestAt, Feed, Readmitted, Refusal, Status};
+use quorate_protocol::log::{Index, Order, Payload};
 
 use crate::{fails, prints};
 

@@ -104,7 +104,7 @@ fn the_page_has_the_drop_reasons_of_the_program() {
     ));
     reasons.extend(literals("src/node/src/node/network.rs", "letmutlater=", "]);"));
     reasons.extend(machine::devices::nic::Loss::ALL.map(|loss| loss.name().to_owned()));
-    reasons.extend(quorate::guest::Port::LOSSES.map(str::to_owned));
+    reasons.extend(quorate_guest::state::Port::LOSSES.map(str::to_owned));
     reasons.extend(literals("netbridge/src/limits.rs", "constGUEST_BUSY", ";"));
     reasons.extend(literals("src/node/src/node/edge.rs", "fnlosses(", "}"));
     for (file, call) in [

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 
-use quorate::config::Config;
+use quorate_guest::settings::Config;
 use toml::{Table, Value};
 
 use crate::{rows, same};
@@ -72,7 +72,7 @@ impl Reader {
     fn read(&self, text: &str) -> Result<String, String> {
         let file = self.0.path().join("node.toml");
         fs::write(&file, text).unwrap();
-        match Config::load(&file) {
+        match Config::at_start(&file) {
             Ok(config) => Ok(toml::to_string(&config).unwrap()),
             Err(error) => Err(error.to_string()),
         }

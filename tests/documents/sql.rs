@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use harness::guest::{CLIENT, EXTERNAL, Run};
 use harness::postgres::{Options, Postgres};
-use quorate::log::Payload;
-use quorate::store::{Missing, migrate, open};
+use quorate_protocol::log::Payload;
+use quorate_store::{Missing, migrate, open};
 
 use crate::blocks;
 

@@ -3,12 +3,12 @@
 use std::collections::VecDeque;
 
 use harness::lab::{built, debian_on};
-use quorate::demo::cluster::Spec;
-use quorate::demo::debian::{Boot, Debian};
-use quorate::guest::images::{GuestFiles, networks};
-use quorate::guest::{Guest, GuestView, Restart};
-use quorate::log::{AgreedTime, Entry, Grant, Input, InputId, NodeId, Payload, Term};
+use quorate_demo::cluster::Spec;
+use quorate_demo::debian::{Boot, Debian};
+use quorate_guest::files::images::{GuestFiles, networks};
 use quorate_guest::settings::Cluster;
+use quorate_guest::state::{Guest, GuestView, Restart};
+use quorate_protocol::log::{AgreedTime, Entry, Grant, Input, InputId, NodeId, Payload, Term};
 
 const SECOND: u64 = 1_000_000_000;
 const START: u64 = 1_800_000_000 * SECOND;
@@ -80,7 +80,7 @@ fn the_agent_and_the_check_are_the_same_twice_and_after_cuts() {
     let cluster = Cluster::load(file.path()).unwrap();
     let (files, networks) = (GuestFiles::open(&cluster).unwrap(), networks(&cluster));
     let genesis = files.genesis(&cluster, "1".parse().unwrap(), AgreedTime(START), 1);
-    let definition = files.whole_definition(&cluster, &genesis);
+    let definition = files.definition(&cluster, &genesis);
     let new = || Guest::new(&definition, &networks, None, &genesis).unwrap();
 
     let mut run = Run {

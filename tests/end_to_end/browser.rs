@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use base64::Engine;
 use harness::lab::TIMEOUT;
-use quorate::demo::topology::{PEERS, spawn};
+use quorate_demo::topology::{PEERS, spawn};
 use serde_json::{Value, json};
 
 /// It trusts only the keys of the certificates that follow its profile `$1`. As root it runs only without its sandbox.

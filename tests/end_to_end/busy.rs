@@ -4,7 +4,7 @@ use harness::flip::flip_bits;
 use harness::lab::Lab;
 use harness::lab::busy::BusyGuest;
 use harness::lab::guests::in_default_guest;
-use quorate::replica::Readiness;
+use quorate_protocol::replica::Readiness;
 
 use crate::evict::{DIVERGENCE, wait_for_end};
 

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use harness::lab::{GuestKind, Lab, Setup, StoreKind, TIMEOUT, guest};
 use harness::terminal::Terminal;
-use quorate::config::Config;
-use quorate::demo::client::{connect, get};
-use quorate::demo::topology::{SECOND_TAP, node, output};
+use quorate_demo::client::{connect, get};
+use quorate_demo::topology::{SECOND_TAP, node, output};
+use quorate_guest::settings::Config;
 
 use crate::checkpoints::{OFTEN, wait_for_checkpoints};
 
@@ -154,7 +154,7 @@ fn linux_gets_a_disk_and_a_nic(kind: GuestKind, guest_extra: &'static str) {
     ping(&lab);
     lab.assert_digests_equal();
     let out = image.with_extension("out");
-    let last = (Config::load(&lab.cluster.node_directory(0).join("node.toml"))
+    let last = (Config::at_start(&lab.cluster.node_directory(0).join("node.toml"))
         .unwrap()
         .cluster
         .guest

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use harness::lab::{Lab, Setup, StoreKind, TIMEOUT, guest};
-use quorate::demo::transactions::Client;
+use quorate_demo::transactions::Client;
 
 /// A checkpoint a second; few are kept.
 pub const OFTEN: &str = "\n[checkpoint]\nevery_s = 1\nkeep = 2\nkeep_s = 0\n";

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use etherparse::{SlicedPacket, TransportSlice};
 use harness::lab::{Lab, Setup, TIMEOUT, guest};
-use quorate::demo::client::{Conversation, Pace};
+use quorate_demo::client::{Conversation, Pace};
 
 use crate::demo;
 

@@ -5,8 +5,8 @@ use std::time::Instant;
 
 use harness::lab::gray::start_preloaded;
 use harness::lab::{Lab, Setup, StoreKind, TIMEOUT};
-use quorate::demo::topology::inside;
-use quorate::replica::Readiness;
+use quorate_demo::topology::inside;
+use quorate_protocol::replica::Readiness;
 use tempfile::TempDir;
 
 use crate::paths::{assert_whole, stream};

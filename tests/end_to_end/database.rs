@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use harness::gateway::Fault;
 use harness::lab::{Lab, Setup, StoreKind, TIMEOUT};
-use quorate::demo::client::Transcript;
+use quorate_demo::client::Transcript;
 
 /// An append, as the gateways see it.
 const APPEND: &[u8] = b"INSERT INTO log";

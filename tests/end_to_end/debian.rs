@@ -6,12 +6,12 @@ use std::time::{Duration, Instant, SystemTime};
 use harness::lab::guests::patient_directory_client;
 use harness::lab::{Lab, Setup, StoreKind, TIMEOUT, debian, guest, python, rounds};
 use harness::terminal::Terminal;
-use quorate::demo::mail::{BUCKET, maildir, once};
-use quorate::demo::s3::{self, S3};
-use quorate::demo::ssh;
-use quorate::demo::topology::uplink_address;
-use quorate::demo::transactions::{Client, MAIL, Transcript};
-use quorate::replica::Readiness;
+use quorate_demo::mail::{BUCKET, maildir, once};
+use quorate_demo::s3::{self, S3};
+use quorate_demo::ssh;
+use quorate_demo::topology::uplink_address;
+use quorate_demo::transactions::{Client, MAIL, Transcript};
+use quorate_protocol::replica::Readiness;
 
 use crate::checkpoints::directory_client;
 

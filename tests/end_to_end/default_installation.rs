@@ -6,11 +6,11 @@ use std::net::{Ipv4Addr, Shutdown, TcpStream};
 use harness::lab::gray::{portable_tls_on, start_wrapped};
 use harness::lab::guests::{directory_client, in_default_guest};
 use harness::lab::{Lab, Setup, TIMEOUT, ip, python};
-use quorate::demo::mail::{BUCKET, once};
-use quorate::demo::s3::{self, S3};
-use quorate::demo::topology::switch::{CLIENT, CLIENT_NIC, FLOATING};
-use quorate::demo::topology::{inside, node};
-use quorate::demo::transactions::{Client, MAIL, Transcript};
+use quorate_demo::mail::{BUCKET, once};
+use quorate_demo::s3::{self, S3};
+use quorate_demo::topology::switch::{CLIENT, CLIENT_NIC, FLOATING};
+use quorate_demo::topology::{inside, node};
+use quorate_demo::transactions::{Client, MAIL, Transcript};
 
 use crate::debian::{ended_well, goes_on};
 use crate::open_grants::wait_until_open;

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use harness::lab::{Lab, Setup, StoreKind, TIMEOUT};
 use netbridge::LinkWatch;
-use quorate::demo::topology::{self, ANNOUNCE, TAP, inside, node, remove_tap, route_guest};
-use quorate::replica::Readiness;
+use quorate_demo::topology::{self, ANNOUNCE, TAP, inside, node, remove_tap, route_guest};
+use quorate_protocol::replica::Readiness;
 
 pub const METRICS: &str = "\n[metrics]\nlisten = \"127.0.0.1:9464\"\n";
 

@@ -3,8 +3,8 @@
 use std::process::Stdio;
 
 use harness::lab::{GuestKind, Lab, Setup, StoreKind, TIMEOUT};
-use quorate::demo::topology::switch::FLOATING;
-use quorate::demo::topology::{node, spawn};
+use quorate_demo::topology::switch::FLOATING;
+use quorate_demo::topology::{node, spawn};
 use serde_json::Value;
 
 use crate::networks::FALLBACK;

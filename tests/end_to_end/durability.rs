@@ -12,7 +12,7 @@ use harness::disk::Disk;
 use harness::lab::guests::{built, in_default_guest};
 use harness::lab::{GuestKind, Lab, Setup, TIMEOUT};
 use harness::shell::sh;
-use quorate::demo::client::connect;
+use quorate_demo::client::connect;
 
 use harness::bulk;
 

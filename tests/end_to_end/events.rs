@@ -10,7 +10,7 @@ use harness::lab::guests::in_default_guest;
 use harness::lab::{Setup, StoreKind};
 use harness::shell::sh;
 use harness::webhook::{Webhook, events};
-use quorate::demo::topology::{PEERS, inside, node, output};
+use quorate_demo::topology::{PEERS, inside, node, output};
 use serde_json::Value;
 
 /// It tries to be a header, the end of a mail, JSON, a mention, a command and a colour.

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use harness::flip::flip_bits;
 use harness::lab::{Lab, Setup, StoreKind, TIMEOUT};
-use quorate::demo::client::Transcript;
+use quorate_demo::client::Transcript;
 
 use crate::checkpoints::{debian_stored_often, directory_client, ended_well, goes_on, wait_for_checkpoints};
 

@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 
 use harness::lab::{Lab, Setup, StoreKind, TIMEOUT, guest, rounds};
 use harness::network::interface_counters;
-use quorate::admin::NodeRole;
-use quorate::demo::client::{Conversation, Transcript};
-use quorate::demo::topology::node;
-use quorate::replica::Readiness;
+use quorate_demo::client::{Conversation, Transcript};
+use quorate_demo::topology::node;
+use quorate_node::admin::NodeRole;
+use quorate_protocol::replica::Readiness;
 
 use harness::bulk;
 

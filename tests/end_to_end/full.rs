@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use harness::lab::{Lab, Setup, StoreKind, TIMEOUT, guest};
 use harness::shell::sh;
-use quorate::demo::topology::{node, output};
+use quorate_demo::topology::{node, output};
 
 use harness::bulk;
 

@@ -9,8 +9,8 @@ use harness::lab::guests::in_default_guest;
 use harness::lab::lan::nft;
 use harness::lab::{Lab, Setup};
 use harness::shell::{printed, sh};
-use quorate::demo::topology::switch::{FLOATING, FLOATING_IPV6};
-use quorate::demo::topology::{PEERS, inside, node, output, peer_address};
+use quorate_demo::topology::switch::{FLOATING, FLOATING_IPV6};
+use quorate_demo::topology::{PEERS, inside, node, output, peer_address};
 
 use crate::paths::{assert_whole, stream};
 

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use harness::flip::flip_bits;
 use harness::lab::{Lab, Setup, StoreKind, TIMEOUT};
-use quorate::admin::{AdminError, Client, DatabaseStatus, DigestVerdict, NodeState, NodeStatus};
-use quorate::demo::topology::node;
+use quorate_demo::topology::node;
+use quorate_node::admin::{AdminError, Client, DatabaseStatus, DigestVerdict, NodeState, NodeStatus};
 
 use crate::checkpoints::{OFTEN, wait_for_checkpoints};
 

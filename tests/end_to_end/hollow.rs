@@ -3,7 +3,7 @@
 use std::fs;
 
 use harness::lab::{Lab, Setup, StoreKind};
-use quorate::demo::client::{Conversation, Pace};
+use quorate_demo::client::{Conversation, Pace};
 
 fn set(lab: &Lab, value: bool) {
     let file = lab.with_checkpoint_key("database_blocks", value);

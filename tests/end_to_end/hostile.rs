@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use harness::flood;
 use harness::lab::{Lab, Setup, StoreKind, TIMEOUT, guest};
-use quorate::demo::topology::{self, TAP, inside, node, peer_address};
-use quorate::replica::Readiness;
+use quorate_demo::topology::{self, TAP, inside, node, peer_address};
+use quorate_protocol::replica::Readiness;
 
 use harness::bulk;
 
@@ -325,7 +325,7 @@ fn a_node_with_another_cluster_key_stays_outside() {
     }
     let outside = lab.cluster.status(unknown_source).unwrap();
     assert!(outside.peers.iter().all(|peer| !peer.link_up), "{outside:?}");
-    assert_ne!(outside.readiness, quorate::replica::Readiness::Ready);
+    assert_ne!(outside.readiness, quorate_protocol::replica::Readiness::Ready);
     let status = lab.cluster.status(sequencer).unwrap();
     assert_eq!(status.term, term, "the stranger disturbed");
     let transcript = conversation.finish();

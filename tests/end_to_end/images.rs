@@ -6,7 +6,7 @@ use std::time::Duration;
 use harness::lab::guests::built_with;
 use harness::lab::{GuestKind, Lab, Setup, StoreKind, TIMEOUT, built, debian};
 use harness::skip;
-use quorate::demo::ssh;
+use quorate_demo::ssh;
 
 use crate::demo::start;
 

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use harness::lab::guests::built_with;
 use harness::lab::{GuestKind, Lab, Setup, StoreKind, TIMEOUT};
-use quorate::demo::client::connect;
+use quorate_demo::client::connect;
 
 use crate::screen_text::VGA_BIOS;
 use crate::systems::talk;

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use harness::lab::{Lab, Setup, StoreKind};
 use harness::postgres::{Options, Postgres};
-use quorate::config::{Config, Moves};
-use quorate::demo::client::{Conversation, Pace};
-use quorate::demo::topology::{PEERS, node, spawn};
-use quorate::log::{Lease, Log, NodeId};
-use quorate::store::etcd::status::spare;
-use quorate::store::{self, AnyLog, Missing};
+use quorate_demo::client::{Conversation, Pace};
+use quorate_demo::topology::{PEERS, node, spawn};
+use quorate_guest::settings::{Config, Moves};
+use quorate_protocol::log::{Lease, Log, NodeId};
+use quorate_store::etcd::status::spare;
+use quorate_store::{AnyLog, Missing};
 
 /// `quorate store` on a host; killed when dropped.
 struct Member(Child);
@@ -143,7 +143,12 @@ fn a_recovery_opens_no_second_store_beside_a_move() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let open = |url: &str| {
         runtime
-            .block_on(store::open(url, "test", store::TIMEOUT, Missing::Refuse))
+            .block_on(quorate_store::open(
+                url,
+                "test",
+                quorate_store::TIMEOUT,
+                Missing::Refuse,
+            ))
             .unwrap()
     };
     let take = |log: &AnyLog, seen: Lease, incarnation| {
@@ -161,7 +166,7 @@ fn a_recovery_opens_no_second_store_beside_a_move() {
     lab.fails(2, &recover, 75, "a store that this node has not heard of");
 
     // It has the notice, and has stopped before it could follow.
-    let moves = |index| Moves::of(&Config::load(&lab.cluster.node_directory(index).join("node.toml")).unwrap());
+    let moves = |index| Moves::of(&Config::at_start(&lab.cluster.node_directory(index).join("node.toml")).unwrap());
     let notice = moves(0).that_led_to(&url.clone().try_into().unwrap());
     moves(2).announce(&notice.unwrap()).unwrap();
     lab.fails(2, &recover, 75, "has taken the machine to sqlite:");

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use harness::lab::{Lab, Setup, StoreKind, TIMEOUT, guest};
 use harness::skip;
-use quorate::demo::client::{Conversation, Pace, get};
-use quorate::demo::cluster::FIRMWARE_IPV6;
-use quorate::demo::topology::{SEGMENT, has_ipv6, inside, own_address};
+use quorate_demo::client::{Conversation, Pace, get};
+use quorate_demo::cluster::FIRMWARE_IPV6;
+use quorate_demo::topology::{SEGMENT, has_ipv6, inside, own_address};
 
 use harness::bulk;
 

@@ -9,8 +9,8 @@ use harness::lab::{GuestKind, Lab, Setup, StoreKind, TIMEOUT};
 use harness::terminal::Terminal;
 use netbridge::tap::Options;
 use netbridge::{Mac, Port, Tap, vlan};
-use quorate::config;
-use quorate::demo::topology::{EXTERNAL, SEGMENT, inside, output};
+use quorate_demo::topology::{EXTERNAL, SEGMENT, inside, output};
+use quorate_guest::settings;
 
 const VLAN: u16 = 7;
 const GUEST: Ipv4Addr = Ipv4Addr::new(192, 168, 7, 2);
@@ -122,7 +122,7 @@ fn two_nics_and_a_vlan() {
         ..Setup::on(StoreKind::Sqlite)
     };
     let Some(mut lab) = Lab::start(&setup) else { return };
-    let settings = config::Config::load(&lab.cluster.node_directory(0).join("node.toml")).unwrap();
+    let settings = settings::Config::at_start(&lab.cluster.node_directory(0).join("node.toml")).unwrap();
     let [first, second] = settings.cluster.guest.macs[..] else {
         panic!("two cards")
     };

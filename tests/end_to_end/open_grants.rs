@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 
 use harness::lab::{Lab, Setup, StoreKind};
-use quorate::demo::client::connect;
+use quorate_demo::client::connect;
 
 /// Waits until the guest's time has passed a whole second with at most four entries. Without open grants there are at least ten.
 pub fn wait_until_open(lab: &Lab) {

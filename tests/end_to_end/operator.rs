@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use harness::lab::{Lab, Setup, StoreKind, TIMEOUT, guest};
 use harness::terminal::Terminal;
-use quorate::admin::{AdminError, Client};
-use quorate::log::Button;
+use quorate_node::admin::{AdminError, Client};
+use quorate_protocol::log::Button;
 
 use harness::bulk;
 

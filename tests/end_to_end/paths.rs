@@ -6,10 +6,10 @@ use std::time::Duration;
 use harness::lab::lan::{DROPS_FORWARDED, nft};
 use harness::lab::{GuestKind, Lab, Setup, StoreKind};
 use harness::shell::{printed, sh};
-use quorate::demo::client::{Conversation, Pace};
-use quorate::demo::topology::switch::{BRIDGE, FLOATING, FLOATING_IPV6};
-use quorate::demo::topology::{EXTERNAL, PEERS, PREFIX, TAP, UPLINK, node, output};
-use quorate::replica::Readiness;
+use quorate_demo::client::{Conversation, Pace};
+use quorate_demo::topology::switch::{BRIDGE, FLOATING, FLOATING_IPV6};
+use quorate_demo::topology::{EXTERNAL, PEERS, PREFIX, TAP, UPLINK, node, output};
+use quorate_protocol::replica::Readiness;
 
 use crate::networks::{FALLBACK, udp_echo, udp_echo_of};
 use crate::switch::{ADDRESSES, bridged_on, floating};
@@ -103,7 +103,7 @@ fn of_two_nodes_that_know_no_neighbour_the_one_serves_that_hears_a_client_ask() 
     lab.wait_reached();
     let speaker = lab.speaker();
     lab.cut_off(&[speaker]);
-    let answers = || quorate::demo::client::get(lab.guest(80), "/status.json").is_ok();
+    let answers = || quorate_demo::client::get(lab.guest(80), "/status.json").is_ok();
     lab.wait("the guest to answer", answers);
     assert_ne!(lab.speaker(), speaker);
     assert!(!lab.prints(0, &["status"]).contains("No probe reaches"));

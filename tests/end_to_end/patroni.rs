@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use harness::lab::{Lab, Setup, StoreKind, TIMEOUT, rounds};
 use harness::patroni::name;
-use quorate::demo::transactions::{Client, Transcript};
+use quorate_demo::transactions::{Client, Transcript};
 
 use crate::checkpoints::{OFTEN, directory_client, ended_well, goes_on, wait_for_checkpoints};
 

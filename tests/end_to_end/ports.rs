@@ -6,7 +6,7 @@ use std::time::Duration;
 use harness::lab::{GuestKind, Lab, TIMEOUT};
 use harness::shell::{printed, sh};
 use harness::terminal::Terminal;
-use quorate::demo::topology::{PEERS, inside};
+use quorate_demo::topology::{PEERS, inside};
 
 use crate::networks::FALLBACK;
 use crate::switch::bridged;

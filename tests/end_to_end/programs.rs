@@ -13,9 +13,9 @@ use harness::lab::{Lab, Setup, StoreKind, TIMEOUT, built, guest};
 use harness::shell::{self, sh};
 use harness::skip;
 use harness::traffic::Guest;
-use quorate::demo::client::{Conversation, Pace, connect};
-use quorate::demo::s3::ADDRESS as CLIENT;
-use quorate::demo::topology::{EXTERNAL, has_ipv6, inside, node, output, spawn, uplink_address};
+use quorate_demo::client::{Conversation, Pace, connect};
+use quorate_demo::s3::ADDRESS as CLIENT;
+use quorate_demo::topology::{EXTERNAL, has_ipv6, inside, node, output, spawn, uplink_address};
 use socket2::{Domain, Socket, Type};
 
 /// The client's IPv6 address, and what the guest makes of its MAC address (RFC 4291 appendix A).

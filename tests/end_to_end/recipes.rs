@@ -12,9 +12,9 @@ use etherparse::{SlicedPacket, TransportSlice};
 use harness::lab::{GuestKind, Lab, Setup, StoreKind, TIMEOUT, built};
 use harness::shell::sh;
 use harness::terminal::Terminal;
-use quorate::demo::client::{Conversation, Pace, connect};
-use quorate::demo::topology::switch::{Attachment, CLIENT_NIC};
-use quorate::demo::topology::{SEGMENT, inside, spawn};
+use quorate_demo::client::{Conversation, Pace, connect};
+use quorate_demo::topology::switch::{Attachment, CLIENT_NIC};
+use quorate_demo::topology::{SEGMENT, inside, spawn};
 use socket2::{Domain, Protocol, Socket, Type};
 
 const PROMPT: &str = "appliance# ";

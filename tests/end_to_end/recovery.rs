@@ -8,10 +8,10 @@ use std::process::{Command, Stdio};
 use harness::lab::{GuestKind, Lab, Setup, StoreKind, TIMEOUT, built};
 use harness::shell;
 use harness::traffic::Guest;
-use quorate::demo::client::Conversation;
-use quorate::demo::postgres::find_programs;
-use quorate::demo::topology::{EXTERNAL, output, spawn};
-use quorate::replica::Readiness;
+use quorate_demo::client::Conversation;
+use quorate_demo::postgres::find_programs;
+use quorate_demo::topology::{EXTERNAL, output, spawn};
+use quorate_protocol::replica::Readiness;
 
 use crate::checkpoints::{OFTEN, directory_client, ended_well, goes_on, wait_for_checkpoints};
 use crate::drain::{METRICS, page};
@@ -460,7 +460,7 @@ fn pgbench_keeps_its_connections_and_transactions_when_the_database_is_destroyed
         ..Setup::on(StoreKind::Postgres)
     };
     let Some(lab) = Lab::start(&setup) else { return };
-    lab.wait("sshd", || quorate::demo::client::connect(lab.guest(22)).is_ok());
+    lab.wait("sshd", || quorate_demo::client::connect(lab.guest(22)).is_ok());
     Guest::log_in().run("mount /dev/vdb /mnt && /mnt/start >/mnt/log 2>&1 || { cat /mnt/log >&2; false; }");
     let client = |program: &str, arguments: &str| {
         let mut command = Command::new(find_programs().unwrap().join(program));

@@ -11,10 +11,10 @@ use harness::lab::busy::BusyGuest;
 use harness::lab::guests::{built_with, directory_client, in_default_guest};
 use harness::lab::{GuestKind, HARDWARE_OF_0_2, Lab, Setup, StoreKind, TIMEOUT, python};
 use harness::terminal::Terminal;
-use quorate::admin::{Client, DigestVerdict, NodeStatus};
-use quorate::demo::client::{Conversation, Pace, connect};
-use quorate::demo::topology::{node, output};
-use quorate::guest::DeviceConfig;
+use quorate_demo::client::{Conversation, Pace, connect};
+use quorate_demo::topology::{node, output};
+use quorate_guest::state::DeviceConfig;
+use quorate_node::admin::{Client, DigestVerdict, NodeStatus};
 
 use crate::debian::{ended_well, goes_on};
 

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use harness::lab::{Lab, Setup, StoreKind, TIMEOUT};
 use harness::shell::sh;
-use quorate::demo::client::{connect, get};
-use quorate::demo::topology::switch::{CLIENT, CLIENT_NIC, FLOATING};
-use quorate::demo::topology::{inside, node};
+use quorate_demo::client::{connect, get};
+use quorate_demo::topology::switch::{CLIENT, CLIENT_NIC, FLOATING};
+use quorate_demo::topology::{inside, node};
 use socket2::{Domain, Protocol, Socket, Type};
 
 use crate::sniffer::Sniffer;

@@ -10,8 +10,8 @@ use harness::certificates::Certificates;
 use harness::lab::{GuestKind, Lab, Setup, StoreKind, TIMEOUT};
 use harness::terminal::Terminal;
 use harness::viewer::Viewer;
-use quorate::demo::topology::{self, node};
-use quorate::screen::socket_path;
+use quorate_demo::topology::{self, node};
+use quorate_node::screen::socket_path;
 
 use crate::checkpoints::{OFTEN, wait_for_checkpoints};
 

@@ -9,9 +9,9 @@ use std::process::Stdio;
 use harness::lab::{GuestKind, Lab, Setup, StoreKind, TIMEOUT, guest};
 use harness::shell::sh;
 use harness::terminal::Terminal;
-use quorate::config::{create_key_file, read_node_key, read_operator_key};
-use quorate::demo::client::get;
-use quorate::demo::topology::{node, output, peer_address};
+use quorate_demo::client::get;
+use quorate_demo::topology::{node, output, peer_address};
+use quorate_guest::settings::{create_key_file, read_node_key, read_operator_key};
 
 use crate::checkpoints::{OFTEN, wait_for_checkpoints};
 

@@ -6,7 +6,7 @@ use std::time::SystemTime;
 use harness::lab::gray::start_preloaded;
 use harness::lab::{Lab, Setup, StoreKind};
 use harness::shell::sh;
-use quorate::demo::topology::{PEERS, node, peer_address, spawn};
+use quorate_demo::topology::{PEERS, node, peer_address, spawn};
 
 fn wait_until_it_says(lab: &Lab, line: &str, says: bool) {
     lab.wait(&format!("{line}: {says}"), || {

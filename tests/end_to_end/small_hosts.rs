@@ -6,7 +6,7 @@ use std::time::Duration;
 use harness::lab::gray::{small, start_wrapped};
 use harness::lab::{GuestKind, Lab, Setup, TIMEOUT};
 use harness::terminal::Terminal;
-use quorate::demo::client::{Conversation, Pace};
+use quorate_demo::client::{Conversation, Pace};
 use serde_json::Value;
 use tempfile::TempDir;
 

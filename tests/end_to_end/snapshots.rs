@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use harness::lab::{Lab, Setup, StoreKind, debian};
-use quorate::admin::Client;
-use quorate::demo::ssh;
+use quorate_demo::ssh;
+use quorate_node::admin::Client;
 
 fn run(command: &str) -> String {
     ssh::run(&debian().ssh_key(), command).unwrap()
@@ -31,7 +31,7 @@ fn restart_all(lab: &mut Lab) {
     for index in 0..3 {
         lab.cluster.kill(index);
     }
-    let config = quorate::config::Config::load(&lab.cluster.node_directory(2).join("node.toml")).unwrap();
+    let config = quorate_guest::settings::Config::at_start(&lab.cluster.node_directory(2).join("node.toml")).unwrap();
     std::fs::remove_dir_all(Path::new(&config.state_dir).join("test.copy")).unwrap();
     (0..3).for_each(|index| lab.cluster.start_node(index).unwrap());
     lab.wait_answering();

@@ -5,8 +5,8 @@ use std::net::IpAddr;
 use std::os::fd::AsRawFd;
 
 use nix::ifaddrs::getifaddrs;
-use quorate::demo::topology::inside;
-use quorate::demo::topology::switch::CLIENT_NIC;
+use quorate_demo::topology::inside;
+use quorate_demo::topology::switch::CLIENT_NIC;
 use socket2::{Domain, Protocol, Socket, Type};
 
 /// A MAC address.

@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 use harness::lab::gray::start_preloaded;
 use harness::lab::{Lab, Setup, StoreKind};
 use harness::network::interface_counters;
-use quorate::demo::client::{Conversation, Pace};
-use quorate::demo::topology::{inside, node};
-use quorate::store::etcd::status::MemberState;
-use quorate::store::{self, Missing, Store};
+use quorate_demo::client::{Conversation, Pace};
+use quorate_demo::topology::{inside, node};
+use quorate_store::etcd::status::MemberState;
+use quorate_store::{Missing, Store};
 
 use harness::bulk;
 
@@ -96,12 +96,12 @@ fn a_drain_moves_the_leader_and_a_leader_that_is_cut_off_is_replaced() {
     lab.wait("another leader", || leads(0) || leads(2));
     lab.prints(1, &["node", "undrain"]);
     lab.cluster.lead_store(2).unwrap();
-    quorate::demo::topology::switch::set_silent(2, true).unwrap();
+    quorate_demo::topology::switch::set_silent(2, true).unwrap();
     lab.goes_on(&conversation);
     lab.wait("the status to say so", || {
         lab.prints(0, &["status"]).contains("pauses if one more host fails")
     });
-    quorate::demo::topology::switch::set_silent(2, false).unwrap();
+    quorate_demo::topology::switch::set_silent(2, false).unwrap();
     settle(&lab);
     assert_whole(&lab, conversation);
 }
@@ -261,12 +261,14 @@ fn third_host_goes_on(mut lab: Lab, settings: &str) {
 /// Reads and checks all blocks of the newest checkpoint at `url`, and counts them.
 fn blocks_of_newest(url: &str) -> usize {
     tokio::runtime::Runtime::new().unwrap().block_on(async {
-        let store = store::open(url, "test", store::TIMEOUT, Missing::Refuse).await.unwrap();
+        let store = quorate_store::open(url, "test", quorate_store::TIMEOUT, Missing::Refuse)
+            .await
+            .unwrap();
         let newest = store.agreed().await.unwrap().pop().unwrap().index;
         let blocks = store.blocks(newest, None, 10_000).await.unwrap();
         blocks
             .iter()
-            .filter_map(|block| store::checkpoints::contents(block).unwrap())
+            .filter_map(|block| quorate_store::checkpoints::contents(block).unwrap())
             .count()
     })
 }
@@ -354,7 +356,7 @@ fn a_new_file_of_the_guest_lies_on_each_host_once() {
     lab.power_off(2);
     lab.wait("the change", || {
         let mut apply = lab.quorate(0, &["config", "apply", settings.to_str().unwrap()]);
-        quorate::demo::topology::output(&quorate::demo::topology::node(0), &mut apply)
+        quorate_demo::topology::output(&quorate_demo::topology::node(0), &mut apply)
             .unwrap()
             .status
             .success()

@@ -7,10 +7,10 @@ use harness::lab::{GuestKind, Lab, Setup, StoreKind, TIMEOUT, rounds};
 use harness::shell::sh;
 use harness::skip;
 use harness::terminal::Terminal;
-use quorate::demo::client::{Conversation, Pace, connect_from, get};
-use quorate::demo::topology::switch::{Attachment, BRIDGE, CLIENT_NIC, FLOATING, FLOATING_IPV6};
-use quorate::demo::topology::{TAP, UPLINK, has_ipv6, inside, node, output};
-use quorate::replica::Readiness;
+use quorate_demo::client::{Conversation, Pace, connect_from, get};
+use quorate_demo::topology::switch::{Attachment, BRIDGE, CLIENT_NIC, FLOATING, FLOATING_IPV6};
+use quorate_demo::topology::{TAP, UPLINK, has_ipv6, inside, node, output};
+use quorate_protocol::replica::Readiness;
 
 use crate::networks::{FALLBACK, udp_echo, udp_echo_of};
 use crate::sniffer::{Mac, Sniffer, mac};

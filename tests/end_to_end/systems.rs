@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use harness::lab::guests::built_with;
 use harness::lab::{GuestKind, Lab, Setup, StoreKind, TIMEOUT};
 use harness::viewer::Viewer;
-use quorate::screen::socket_path;
+use quorate_node::screen::socket_path;
 
 use crate::screen_text::{Font, VGA_BIOS};
 use dialogues::System;

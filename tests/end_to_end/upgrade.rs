@@ -9,12 +9,12 @@ use harness::flip::flip_bits;
 use harness::lab::{Lab, Setup, StoreKind, TIMEOUT};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use quorate::admin::{Process, Service, UpgradeStatus};
-use quorate::config::{create_key_file, read_operator_key};
-use quorate::demo::client::Conversation;
-use quorate::demo::topology::{ANNOUNCE, inside, node, output};
-use quorate::log::Finding;
-use quorate::node::HANGS_AFTER;
+use quorate_demo::client::Conversation;
+use quorate_demo::topology::{ANNOUNCE, inside, node, output};
+use quorate_guest::settings::{create_key_file, read_operator_key};
+use quorate_node::admin::{Process, Service, UpgradeStatus};
+use quorate_node::node::HANGS_AFTER;
+use quorate_protocol::log::Finding;
 
 const EVERY_SECOND: &str = "[checkpoint]\nevery_s = 1\n";
 const NEVER: &str = "[checkpoint]\nevery_s = 0\n";
@@ -239,7 +239,7 @@ fn a_version_that_fails_does_not_lose_the_machine() {
     all_run(&lab, "1.0", "1.0", Process::Running);
     let address = ([127, 0, 0, 1], 9464).into();
     let listens = move || std::net::TcpStream::connect_timeout(&address, Duration::from_secs(1)).is_ok();
-    assert!(quorate::demo::topology::inside(&node(0), listens));
+    assert!(quorate_demo::topology::inside(&node(0), listens));
     survived(&lab, conversation);
 }
 

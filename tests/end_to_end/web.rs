@@ -9,8 +9,8 @@ use harness::certificates::Certificates;
 use harness::lab::gray::{portable_tls_on, start_wrapped};
 use harness::lab::{GuestKind, Lab, Setup, StoreKind, TIMEOUT};
 use harness::terminal::Terminal;
-use quorate::config::{create_key_file, read_operator_key};
-use quorate::demo::topology::{PEERS, inside, node, output, peer_address};
+use quorate_demo::topology::{PEERS, inside, node, output, peer_address};
+use quorate_guest::settings::{create_key_file, read_operator_key};
 use serde_json::json;
 
 use crate::browser::{Browser, Page};
@@ -34,7 +34,7 @@ impl Secrets {
     }
 
     fn start(&self, setup: Setup, has_operator: bool) -> Option<(Lab, Browser)> {
-        assert!(quorate::web::page::is_built(), "run `make web` first");
+        assert!(quorate_node::web::page::is_built(), "run `make web` first");
         let [certificate, key] = ["crt", "key"].map(|what| self.certificates.file("server", what));
         let mut extra = format!(
             "{}[web]\ncertificate = {certificate:?}\nkey_file = {key:?}\n",
@@ -558,7 +558,7 @@ fn one_command_turns_the_console_on() {
     drop(taken);
     let token = lab.prints(1, &["web", "enable"]);
     let config = quorate_guest::settings::Config::in_force(&lab.cluster.node_directory(1).join("node.toml")).unwrap();
-    let made = quorate::web::certificate::SelfSigned::of(&config, config.cluster.web.as_ref().unwrap()).unwrap();
+    let made = quorate_node::web::certificate::SelfSigned::of(&config, config.cluster.web.as_ref().unwrap()).unwrap();
     // It trusts the certificate of before the restart.
     let (browser, fingerprint) = (Browser::start(&[&made.file]), made.fingerprint().unwrap());
     lab.cluster.kill(1);

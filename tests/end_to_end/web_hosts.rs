@@ -2,7 +2,7 @@
 
 use harness::hosts::Lab;
 use harness::network::Layout;
-use quorate::demo::topology::PEERS;
+use quorate_demo::topology::PEERS;
 use serde_json::json;
 
 use crate::browser::Browser;

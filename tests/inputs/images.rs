@@ -1,9 +1,9 @@
 //! Disk images, made by qemu-img and the usual tools.
 
-use quorate::config::Cluster;
-use quorate::guest::DeviceConfig;
-use quorate::guest::images::GuestFiles;
-use quorate::log::{AgreedTime, Version};
+use quorate_guest::files::images::GuestFiles;
+use quorate_guest::settings::Cluster;
+use quorate_guest::state::DeviceConfig;
+use quorate_protocol::log::{AgreedTime, Version};
 
 use crate::{CLUSTER, PC, Site, says};
 

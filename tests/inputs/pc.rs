@@ -1,8 +1,8 @@
 //! The devices that a PC gets for an image.
 
-use quorate::config::Cluster;
-use quorate::guest::images::GuestFiles;
-use quorate::log::{AgreedTime, Entry};
+use quorate_guest::files::images::GuestFiles;
+use quorate_guest::settings::Cluster;
+use quorate_protocol::log::{AgreedTime, Entry};
 
 use crate::{CLUSTER, PC, Site};
 

@@ -3,11 +3,11 @@
 use std::fs;
 
 use proptest::prelude::*;
-use quorate::config::Cluster;
-use quorate::guest::images::GuestFiles;
-use quorate::guest::programs::{firmware, kernel};
-use quorate::guest::solo::Solo;
-use quorate::log::AgreedTime;
+use quorate_guest::files::images::GuestFiles;
+use quorate_guest::files::programs::{firmware, kernel};
+use quorate_guest::files::solo::Solo;
+use quorate_guest::settings::Cluster;
+use quorate_protocol::log::AgreedTime;
 
 use crate::{Site, says};
 

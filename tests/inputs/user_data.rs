@@ -1,6 +1,6 @@
 //! User data, beside the parser of Debian's cloud-init.
 
-use quorate::config::cloud_init::check_user_data;
+use quorate_guest::settings::cloud_init::check_user_data;
 
 use crate::{PC, Site};
 

@@ -1,7 +1,7 @@
 //! Spellings in settings files.
 
 use proptest::prelude::*;
-use quorate::config::{Config, spelling};
+use quorate_guest::settings::{Config, spelling};
 
 use crate::{CLUSTER, NODE, PC, SSH_KEY, Site, says};
 
@@ -21,7 +21,7 @@ fn with(site: &Site, path: &str, value: &str) -> Result<String, String> {
     });
     table.insert(key.into(), value.parse().unwrap());
     site.write("node.toml", root.to_string());
-    let config = Config::load(&site.path("node.toml")).map_err(|error| format!("{error}; {}", error.fix()))?;
+    let config = Config::at_start(&site.path("node.toml")).map_err(|error| format!("{error}; {}", error.fix()))?;
     Ok(toml::to_string(&config).unwrap())
 }
 
@@ -62,8 +62,8 @@ fn a_value_means_what_its_clean_form_means() {
         ("metrics.listen", "'0.0.0.0:9'", "':9'"),
         (
             "log.level",
-            "'info,quorate::peers=warn'",
-            "'Info, quorate::peers=WARNING'",
+            "'info,quorate_node::peers=warn'",
+            "'Info, quorate_node::peers=WARNING'",
         ),
         (
             "cluster.store",

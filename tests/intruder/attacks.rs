@@ -3,11 +3,11 @@
 use std::io::Write;
 use std::time::Duration;
 
-use quorate::demo::doors::intruder::Tried;
-use quorate::log::{
+use quorate_demo::doors::intruder::Tried;
+use quorate_protocol::log::{
     AgreedTime, Appended, Button, Entry, Grant, Index, Input, InputId, Lease, Log, NodeId, Payload, Row, Term,
 };
-use quorate::replica::PeerMessage;
+use quorate_protocol::replica::PeerMessage;
 
 use crate::Intruder;
 use crate::packets::Segment;

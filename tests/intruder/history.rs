@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
-use quorate::log::{Entry, Index, InputId, NodeId, Payload};
+use quorate_protocol::log::{Entry, Index, InputId, NodeId, Payload};
 
 use crate::packets::Segment;
 

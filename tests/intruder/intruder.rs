@@ -16,13 +16,13 @@ use std::collections::VecDeque;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use quorate::config::Config;
-use quorate::guest::images::GuestFiles;
-use quorate::log::{Entry, Index, Input, InputId, Keys, Log, NodeId, Offer, Payload, Term};
-use quorate::node::lifetime;
-use quorate::peers::{PeerEvent, Peers, PeersHandle};
-use quorate::replica::{PeerMessage, Readiness};
-use quorate::store::{self, AnyLog, Missing, TIMEOUT};
+use quorate_guest::files::images::GuestFiles;
+use quorate_guest::settings::Config;
+use quorate_node::node::lifetime;
+use quorate_node::peers::{PeerEvent, Peers, PeersHandle};
+use quorate_protocol::log::{Entry, Index, Input, InputId, Keys, Log, NodeId, Offer, Payload, Term};
+use quorate_protocol::replica::{PeerMessage, Readiness};
+use quorate_store::{AnyLog, Missing, TIMEOUT};
 use tokio::sync::mpsc::Receiver;
 
 use history::History;
@@ -41,7 +41,7 @@ async fn main() -> anyhow::Result<()> {
         anyhow::bail!("usage: intruder NODE.TOML PARENT");
     };
     lifetime::end_with(parent.parse()?)?;
-    Intruder::arrive(&Config::load(Path::new(config))?)
+    Intruder::arrive(&Config::at_start(Path::new(config))?)
         .await?
         .attack()
         .await
@@ -72,7 +72,7 @@ impl Intruder {
     /// Takes the node's place.
     async fn arrive(config: &Config) -> anyhow::Result<Intruder> {
         let cluster = &config.cluster;
-        let log = store::open(&cluster.store.url(), &cluster.machine, TIMEOUT, Missing::Refuse).await?;
+        let log = quorate_store::open(&cluster.store.url(), &cluster.machine, TIMEOUT, Missing::Refuse).await?;
         let genesis = Entry::decode(&log.tail(Index(0), 1).await?[0])?;
         let keys = config.keys(genesis.chain.0)?;
         let incarnation = log.incarnate(config.me).await?;

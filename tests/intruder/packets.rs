@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 
 use etherparse::{NetSlice, PacketBuilder, SlicedPacket, TransportSlice};
-use quorate::log::Payload;
+use quorate_protocol::log::Payload;
 
 /// Where the guest asks for badges.
 const DOOR_PORT: u16 = 4070;

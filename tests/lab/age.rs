@@ -5,13 +5,13 @@ use std::path::Path;
 use harness::age::{Etcd, YEAR, add_revisions};
 use harness::hosts::{Lab, TIMEOUT};
 use harness::network::{HOSTS, number};
-use quorate::copy::{Directory, Reached, open_store};
-use quorate::guest::Guest;
-use quorate::guest::images::{GuestFiles, networks};
-use quorate::log::{Entry, Index};
-use quorate::recovery::restore::{Plan, Writer};
-use quorate::store::Missing;
+use quorate_guest::copy::{Directory, Reached, open_store};
+use quorate_guest::files::images::{GuestFiles, networks};
+use quorate_guest::recovery::restore::{Plan, Writer};
 use quorate_guest::settings::Config;
+use quorate_guest::state::Guest;
+use quorate_protocol::log::{Entry, Index};
+use quorate_store::Missing;
 
 pub fn etcd(lab: &Lab, host: &str) -> Etcd {
     Etcd {
@@ -40,9 +40,7 @@ async fn skip_entries() {
     let config = Config::in_force(Path::new("/etc/quorate/door/node.toml")).unwrap();
     let (cluster, directory) = (&config.cluster, Directory::of(&config.state_dir, "door"));
     let genesis = directory.genesis().unwrap();
-    let definition = GuestFiles::of_host(&config)
-        .unwrap()
-        .whole_definition(cluster, &genesis);
+    let definition = GuestFiles::of_host(&config).unwrap().definition(cluster, &genesis);
     let last = Entry {
         index: Index(YEAR),
         ..genesis.clone()

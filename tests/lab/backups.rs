@@ -3,7 +3,7 @@
 use harness::hosts::Lab;
 use harness::network::{FLOATING, HOSTS, Layout};
 use harness::shell::sh;
-use quorate::demo::client::get;
+use quorate_demo::client::get;
 
 use crate::manual::{at_terminal, clear, destroy, paste, steps};
 use crate::procedures::refuses;

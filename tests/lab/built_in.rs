@@ -2,7 +2,7 @@
 
 use harness::hosts::Lab;
 use harness::network::{FLOATING, HOSTS, Layout, number};
-use quorate::replica::Readiness;
+use quorate_protocol::replica::Readiness;
 
 use crate::procedures::refuses;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use harness::hosts::Lab;
 use harness::network::{FLOATING, HOSTS, Layout};
 use harness::webhook::{Webhook, events};
-use quorate::demo::topology::inside;
+use quorate_demo::topology::inside;
 
 use crate::manual::steps;
 

@@ -6,10 +6,10 @@ use harness::disk::Disk;
 use harness::hosts::{Lab, TIMEOUT};
 use harness::lab::guests::{debian, directory_client, python};
 use harness::network::{FLOATING, HOSTS, Layout, set_silent};
-use quorate::demo::client::connect;
-use quorate::demo::debian::Boot;
-use quorate::demo::transactions::{Client, Transcript};
-use quorate::store::etcd::status::MemberState;
+use quorate_demo::client::connect;
+use quorate_demo::debian::Boot;
+use quorate_demo::transactions::{Client, Transcript};
+use quorate_store::etcd::status::MemberState;
 
 const BOOTS_WITHIN: Duration = Duration::from_secs(900);
 const TRANSACTIONS: usize = 100;

@@ -6,7 +6,7 @@ use harness::hosts::Lab;
 use harness::lab::lan::DROPS_FORWARDED;
 use harness::network::{ANYCAST, BRIDGED, FLOATING, HOSTS, Layout, OF_PROVIDER, number};
 use harness::shell::sh;
-use quorate::demo::client::{Conversation, Pace};
+use quorate_demo::client::{Conversation, Pace};
 
 use crate::one_switch::assert_hosts_well;
 

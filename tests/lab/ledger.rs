@@ -4,7 +4,7 @@ use std::fs;
 
 use harness::hosts::Lab;
 use harness::shell::sh;
-use quorate::replica::Readiness;
+use quorate_protocol::replica::Readiness;
 
 pub const IMAGE_BYTES: usize = 2 << 20;
 pub const PAGE_BYTES: usize = 32 << 10;
@@ -25,7 +25,7 @@ pub fn serves(lab: &Lab, host: &str) {
 
 /// Sends frames that make entries long enough for payloads. The guest ignores them.
 pub fn flood() {
-    let socket = quorate::demo::topology::inside("client", || std::net::UdpSocket::bind("0.0.0.0:0")).unwrap();
+    let socket = quorate_demo::topology::inside("client", || std::net::UdpSocket::bind("0.0.0.0:0")).unwrap();
     for _ in 0..48 {
         let _ = socket.send_to(&[7; 1400], (harness::network::FLOATING[0], 9)); // it fails while no host answers ARP
     }

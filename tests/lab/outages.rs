@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use harness::disk::Disk;
 use harness::hosts::Lab;
 use harness::network::{FLOATING, HOSTS};
-use quorate::demo::client::get;
+use quorate_demo::client::get;
 
 pub const STATE: &str = "/var/lib/quorate/door";
 

@@ -7,7 +7,7 @@ use harness::hosts::Lab;
 use harness::lab::lan::nft;
 use harness::lab::rounds;
 use harness::network::{HOSTS, number};
-use quorate::store::etcd::status::MemberState;
+use quorate_store::etcd::status::MemberState;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};

@@ -10,8 +10,8 @@ use harness::hosts::Lab;
 use harness::lab::debian_on;
 use harness::network::{FLOATING, HOSTS, Layout};
 use harness::shell::sh;
-use quorate::demo::debian::Boot;
-use quorate::demo::{ssh, topology};
+use quorate_demo::debian::Boot;
+use quorate_demo::{ssh, topology};
 
 use crate::hosts::{add, remove, replace, wait_for_nodes};
 use harness::pc::BOOT_TIMEOUT;

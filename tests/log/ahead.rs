@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use quorate::log::{APPENDS_MAX, Appended, Index, Log, Row};
-use quorate::store::{AnyLog, check_log};
+use quorate_protocol::log::{APPENDS_MAX, Appended, Index, Log, Row};
+use quorate_store::{AnyLog, check_log};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
@@ -59,7 +59,8 @@ async fn rows_count_when_the_hole_before_them_is_filled(place: &Place) {
 async fn a_later_term_replaces_void_rows(place: &Place) {
     let log = place.open("void").await;
     log.genesis(genesis().to_row()).await.unwrap();
-    let first = quorate::log::Entry::after(&genesis(), quorate::log::Term(1), 1, vec![], genesis().grant);
+    let first =
+        quorate_protocol::log::Entry::after(&genesis(), quorate_protocol::log::Term(1), 1, vec![], genesis().grant);
     assert_eq!(log.barrier(first.to_row()).await, Ok(Appended::Committed));
     for (index, ahead) in [(3, 1), (4, 2), (6, 4)] {
         assert_eq!(

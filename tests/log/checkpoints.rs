@@ -8,11 +8,10 @@ mod recovery;
 use std::future::ready;
 
 use machine::state::parts::BLOCK_BYTES;
-use quorate::checkpoint::{Draft, is_base_lost, store_draft};
-use quorate::log::{Appended, Index, Log, LogError, NodeId};
-use quorate::store;
-use quorate::store::heartbeats::Heartbeats;
-use quorate::store::{
+use quorate_guest::checkpoint::{Draft, is_base_lost, store_draft};
+use quorate_protocol::log::{Appended, Index, Log, LogError, NodeId};
+use quorate_store::heartbeats::Heartbeats;
+use quorate_store::{
     AGREED, AnyLog, Content, Header, Missing, Place, ReadableState, Removal, STORING, Store, StoredBlock, WHOLE,
 };
 
@@ -422,10 +421,12 @@ async fn a_machine_goes_with_all_it_has(place: &suite::Place) {
         let store = place.begun(name).await;
         store_agreed(&store, 10, None, &[(-1, 0, 1), (0, 5, 2)]).await;
     }
-    let removed = store::remove(url, &place.name(door), suite::TIMEOUT).await.unwrap();
+    let removed = quorate_store::remove(url, &place.name(door), suite::TIMEOUT)
+        .await
+        .unwrap();
     assert_eq!(removed, [left, door].map(|name| place.name(name)));
     for name in [door, left] {
-        let error = store::open(url, &place.name(name), suite::TIMEOUT, Missing::Refuse)
+        let error = quorate_store::open(url, &place.name(name), suite::TIMEOUT, Missing::Refuse)
             .await
             .err();
         assert!(matches!(error, Some(LogError::Machine(_))), "{error:?}");
@@ -436,7 +437,9 @@ async fn a_machine_goes_with_all_it_has(place: &suite::Place) {
     assert_eq!(anew.agreed().await, Ok(vec![]));
     assert_eq!(anew.blocks(Index(10), None, 9).await, Ok(vec![]));
     anew.beat(&heartbeats::heartbeat(0, 1)).await.unwrap();
-    let error = store::remove(url, &place.name(door), suite::TIMEOUT).await.unwrap_err();
+    let error = quorate_store::remove(url, &place.name(door), suite::TIMEOUT)
+        .await
+        .unwrap_err();
     assert!(
         matches!(&error, LogError::Refused(why) if why.contains("node0")),
         "{error}"

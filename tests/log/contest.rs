@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use quorate::log::{AgreedTime, Appended, Entry, Grant, Index, Lease, Log, LogError, NodeId, Row, Term};
-use quorate::store::{AnyLog, check_log};
+use quorate_protocol::log::{AgreedTime, Appended, Entry, Grant, Index, Lease, Log, LogError, NodeId, Row, Term};
+use quorate_store::{AnyLog, check_log};
 
 use crate::suite::{LEASE, Place, genesis};
 

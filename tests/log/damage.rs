@@ -5,9 +5,9 @@ use std::time::Duration;
 use harness::gateway::{Fault, Gateway};
 use harness::guest::{self, Run};
 use harness::postgres::{Options, Postgres};
-use quorate::checkpoint::load::{self, LoadError};
-use quorate::log::Index;
-use quorate::store::{Missing, Removal, check, migrate, open};
+use quorate_guest::checkpoint::load::{self, LoadError};
+use quorate_protocol::log::Index;
+use quorate_store::{Missing, Removal, check, migrate, open};
 use rusqlite::Connection;
 
 use crate::checkpoints::remove;

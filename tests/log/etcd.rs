@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use harness::age::YEAR;
 use harness::members::{MACHINE, Members};
-use quorate::log::{Appended, Index, Log, LogError, Row};
-use quorate::store::etcd::files;
-use quorate::store::etcd::status::MemberStatus;
-use quorate::store::{AGREED, AnyLog, Content, Missing, Restore, Store, WHOLE, open};
+use quorate_protocol::log::{Appended, Index, Log, LogError, Row};
+use quorate_store::etcd::files;
+use quorate_store::etcd::status::MemberStatus;
+use quorate_store::{AGREED, AnyLog, Content, Missing, Restore, Store, WHOLE, open};
 
 use crate::checkpoints::{self, header, put, read, store_agreed};
 use crate::suite::{self, Place, TIMEOUT, genesis, row};
@@ -81,7 +81,7 @@ async fn only_the_stores_key_lets_a_client_in() {
         return;
     };
     let other = members.directory.path().join("other.key");
-    quorate::config::create_key_file(&other).unwrap();
+    quorate_guest::settings::create_key_file(&other).unwrap();
     let url = members.url.replace("store.key", "other.key");
     let error = open(&url, MACHINE, Duration::from_secs(2), Missing::Create)
         .await
@@ -89,7 +89,7 @@ async fn only_the_stores_key_lets_a_client_in() {
     assert!(error.to_string().contains("another store's key"), "{error}");
 
     // curl believes the servers, and has no certificate of its own.
-    let own = quorate::store::etcd::url::Url::parse(&members.url)
+    let own = quorate_store::etcd::url::Url::parse(&members.url)
         .unwrap()
         .members
         .remove(0);
@@ -351,7 +351,7 @@ async fn an_emptied_member_fetches_a_gigabyte_and_resumes() {
     for some in numbers.chunks(512) {
         let both = |(hash, number, bytes): (_, _, [u8; 4096])| {
             let data = zstd::bulk::compress(&bytes, 1).unwrap();
-            (Content { hash, data }, quorate::store::Place { space: 0, number, hash })
+            (Content { hash, data }, quorate_store::Place { space: 0, number, hash })
         };
         let (contents, places) = some.iter().copied().map(block).map(both).unzip();
         assert_eq!(log.put_contents(Index(1), contents).await, Ok(true));

@@ -1,6 +1,6 @@
 //! Two sequencers, interleaved at every point: the old one goes on appending while the new one takes over.
 
-use quorate::log::{Appended, Index, Log};
+use quorate_protocol::log::{Appended, Index, Log};
 
 use crate::suite::{Place, names, row};
 

@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use harness::large::{CHECKPOINTS, CONTENT_BYTES, Size, fill, settings};
 use harness::postgres::{Options, Postgres};
-use quorate::log::{Index, Log};
-use quorate::store::{Removal, Store, migrate};
+use quorate_protocol::log::{Index, Log};
+use quorate_store::{Removal, Store, migrate};
 
 use crate::suite::{Place, TIMEOUT};
 

@@ -1,7 +1,7 @@
 //! What every store must do for heartbeats.
 
-use quorate::log::{AgreedTime, Index, NodeId, Term};
-use quorate::store::heartbeats::{Heartbeat, Heartbeats};
+use quorate_protocol::log::{AgreedTime, Index, NodeId, Term};
+use quorate_store::heartbeats::{Heartbeat, Heartbeats};
 
 use crate::suite::Place;
 

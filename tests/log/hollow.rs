@@ -1,8 +1,8 @@
 //! Checkpoints of PostgreSQL whose blocks only the nodes have.
 
-use quorate::log::{Index, LogError};
-use quorate::store::copies::{Checkpoints, Holder, Holders};
-use quorate::store::{ChangedBlocks, Changes, Store};
+use quorate_protocol::log::{Index, LogError};
+use quorate_store::copies::{Checkpoints, Holder, Holders};
+use quorate_store::{ChangedBlocks, Changes, Store};
 use tokio::net::TcpListener;
 
 use crate::checkpoints::{place_of, store_agreed};

@@ -11,8 +11,8 @@ use harness::postgres::{Options, Postgres};
 use harness::skip;
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
-use quorate::log::{Appended, Index, Log, LogError};
-use quorate::store::{AGREED, Missing, Removal, Store, WHOLE, migrate, open};
+use quorate_protocol::log::{Appended, Index, Log, LogError};
+use quorate_store::{AGREED, Missing, Removal, Store, WHOLE, migrate, open};
 
 use crate::checkpoints::{header, put, read, remove, store_agreed};
 use crate::suite::{Place, TIMEOUT, row};

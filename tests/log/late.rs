@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use harness::postgres::signal;
 use harness::{guest, skip};
-use quorate::config::create_key_file;
-use quorate::store::migrate;
+use quorate_guest::settings::create_key_file;
+use quorate_store::migrate;
 use tempfile::TempDir;
 
 use crate::suite::TIMEOUT;

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use harness::gateway::{Fault, Gateway};
 use harness::large::settings;
 use harness::postgres::{Options, Postgres, give};
-use quorate::log::{Appended, Index, Log, LogError};
-use quorate::store::{self, AGREED, Finding, Missing, Removal, Store, Verdict, migrate, open, survey};
+use quorate_protocol::log::{Appended, Index, Log, LogError};
+use quorate_store::{AGREED, Finding, Missing, Removal, Store, Verdict, migrate, open, survey};
 use tempfile::TempDir;
 
 use crate::checkpoints::large::{described_at_length, talkative};
@@ -58,7 +58,7 @@ async fn an_abandoned_checkpoint_goes_although_long_statements_are_aborted() {
     let contents = postgres.psql("SELECT count(*) FROM content");
     assert_eq!(contents.as_deref(), Ok("2"), "the next upload can use them");
     store_agreed(&store, 40, Some(30), &blocks).await;
-    store::remove(&postgres.url(), &place.name("aborted"), TIMEOUT)
+    quorate_store::remove(&postgres.url(), &place.name("aborted"), TIMEOUT)
         .await
         .unwrap();
     assert_eq!(postgres.psql("SELECT count(*) FROM block").as_deref(), Ok("0"));
@@ -90,7 +90,9 @@ async fn sqlite_takes_large_checkpoints_in_short_transactions() {
         assert_eq!(store.begin(&header(10, blocks.len()), None).await, Ok(true));
         assert!(put(&store, 10, &blocks).await);
         let failed = match is_removed {
-            true => store::remove(&url, &place.name(machine), TIMEOUT).await.map(drop),
+            true => quorate_store::remove(&url, &place.name(machine), TIMEOUT)
+                .await
+                .map(drop),
             false => store.begin(&header(20, 0), None).await.map(drop),
         };
         assert!(

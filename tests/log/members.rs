@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use harness::members::{MACHINE, Members};
 use nix::sys::signal::{Signal, kill};
-use quorate::log::{Index, Log, LogError, NodeId};
-use quorate::store::etcd::membership::Membership;
-use quorate::store::etcd::reports::of_members;
-use quorate::store::etcd::status::{self, MemberState, MemberStatus};
-use quorate::store::etcd::url::Url;
-use quorate::store::member::{self, Settings, found_file, order_recovery};
-use quorate::store::{Etcd, Missing, open};
+use quorate_protocol::log::{Index, Log, LogError, NodeId};
+use quorate_store::etcd::membership::Membership;
+use quorate_store::etcd::reports::of_members;
+use quorate_store::etcd::status::{self, MemberState, MemberStatus};
+use quorate_store::etcd::url::Url;
+use quorate_store::member::{self, Settings, found_file, order_recovery};
+use quorate_store::{Etcd, Missing, open};
 
 use crate::etcd::{append, archive, begun};
 use crate::suite::TIMEOUT;
@@ -84,7 +84,7 @@ async fn the_member_with_a_flipped_bit_begins_anew_and_the_archives_stay() {
     let begun = std::time::Instant::now();
     while !directory.join("etcd.old").exists() {
         assert!(begun.elapsed() < 3 * TIMEOUT, "the damage goes unnoticed");
-        quorate::store::etcd::make_leader(&members.url, "c").await;
+        quorate_store::etcd::make_leader(&members.url, "c").await;
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     members.wait_all().await;
@@ -464,7 +464,7 @@ async fn a_recovered_store_is_compacted_although_the_former_one_had_more_revisio
         return;
     };
     append(&begun(&members).await, 2..=1100, 10).await;
-    quorate::store::etcd::make_leader(&members.url, "a").await;
+    quorate_store::etcd::make_leader(&members.url, "a").await;
     members
         .wait("a compaction by a", |all| {
             all[0].state == MemberState::Leader && compacted(&members) > 1000.0

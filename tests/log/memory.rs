@@ -1,7 +1,7 @@
 //! The store in memory, and what its concealment makes visible: a reader that sees n + 1 before n.
 
-use quorate::log::{Appended, Index, Log};
-use quorate::store::Memory;
+use quorate_protocol::log::{Appended, Index, Log};
+use quorate_store::Memory;
 
 use crate::suite::{self, Place, genesis, names, row};
 

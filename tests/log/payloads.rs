@@ -4,8 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use harness::members::{MACHINE, Members};
-use quorate::log::{Index, Log};
-use quorate::store::{AnyLog, Page, Store};
+use quorate_protocol::log::{Index, Log};
+use quorate_store::{AnyLog, Page, Store};
 
 use crate::checkpoints::store_agreed;
 use crate::etcd::{append, archive, begun, long_row};
@@ -123,7 +123,7 @@ async fn payloads_go_with_their_entries_and_with_their_machine() {
     let is_gone = |_: &[_]| (0..3).all(|at| file(&members, at, old).is_none());
     members.wait("the old payloads to go", is_gone).await;
     assert!(has(&archive(&members, 1).await, old + 1).await);
-    quorate::store::remove(&members.url, MACHINE, TIMEOUT).await.unwrap();
+    quorate_store::remove(&members.url, MACHINE, TIMEOUT).await.unwrap();
     members
         .wait("all to go", |_| (0..3).all(|at| payloads(&members, at).is_empty()))
         .await;

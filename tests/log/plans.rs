@@ -3,9 +3,9 @@
 
 use harness::large::settings;
 use harness::postgres::{Options, Postgres};
-use quorate::log::{Appended, Index, Log, NodeId};
-use quorate::store::heartbeats::Heartbeats;
-use quorate::store::{self, AnyLog, Changes, Page, Store, migrate};
+use quorate_protocol::log::{Appended, Index, Log, NodeId};
+use quorate_store::heartbeats::Heartbeats;
+use quorate_store::{AnyLog, Changes, Page, Store, migrate};
 
 use crate::checkpoints::{header, put, store_agreed};
 use crate::heartbeats::heartbeat;
@@ -63,7 +63,7 @@ async fn no_statement_depends_on_the_estimates() {
         assert_eq!(above(&format!("{BUFFERS_MAX} * calls")), "", "{belief}");
 
         sql("DELETE FROM heartbeat; SELECT counters.pg_stat_statements_reset()");
-        store::remove(&postgres.url(), &place.name("new"), TIMEOUT)
+        quorate_store::remove(&postgres.url(), &place.name("new"), TIMEOUT)
             .await
             .unwrap();
         let limit = format!("{BUFFERS_MAX} * calls + {BUFFERS_PER_ROW_MAX} * rows");

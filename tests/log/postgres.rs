@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use harness::gateway::{Fault, Gateway};
 use harness::postgres::{Options, Postgres, signal};
-use quorate::log::{Appended, Index, Lease, Log, LogError, NodeId, Term};
-use quorate::store::{Migrated, Missing, SCHEMA_VERSION, Verdict, migrate, open, survey};
+use quorate_protocol::log::{Appended, Index, Lease, Log, LogError, NodeId, Term};
+use quorate_store::{Migrated, Missing, SCHEMA_VERSION, Verdict, migrate, open, survey};
 
 use crate::checkpoints::large;
 use crate::suite::{self, LEASE, Place, TIMEOUT, names, row};

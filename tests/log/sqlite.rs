@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use quorate::log::{Appended, Entry, Index, Log, LogError, Term};
-use quorate::store::{Migrated, Missing, SCHEMA_VERSION, Store, check, migrate, open};
+use quorate_protocol::log::{Appended, Entry, Index, Log, LogError, Term};
+use quorate_store::{Migrated, Missing, SCHEMA_VERSION, Store, check, migrate, open};
 
 use crate::suite::{self, Place, TIMEOUT, row};
 

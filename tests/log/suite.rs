@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use quorate::log::{
+use quorate_protocol::log::{
     AgreedTime, Appended, ENTRY_BYTES_MAX, Entry, Grant, Head, Index, Lease, Log, LogError, NodeId, Row, Term,
 };
-use quorate::store::{AnyLog, Memory, Missing, open};
+use quorate_store::{AnyLog, Memory, Missing, open};
 
 /// Nothing in the suite waits for long; a store that hangs should say so soon.
 pub const TIMEOUT: Duration = Duration::from_secs(20);

@@ -1,8 +1,8 @@
 //! The store in PostgreSQL over TLS, and what is refused.
 
 use harness::postgres::{Options, Postgres};
-use quorate::log::LogError;
-use quorate::store::{Missing, migrate, open};
+use quorate_protocol::log::LogError;
+use quorate_store::{Missing, migrate, open};
 
 use crate::suite::{self, Place, TIMEOUT};
 

@@ -46,7 +46,7 @@ fn host(program: &Path) -> Option<Site> {
         harness::skip("an installed machine's files belong to root and to the user quorate");
         return None;
     }
-    if let Err(error) = quorate::store::member::program() {
+    if let Err(error) = quorate_store::member::program() {
         harness::skip(&error.to_string());
         return None;
     }

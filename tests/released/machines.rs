@@ -6,10 +6,10 @@ use std::fs;
 use harness::lab::guests::built_with;
 use machine::state::old::{Converted, OldAssembly};
 use machine::{Machine, State};
-use quorate::config::Cluster;
-use quorate::guest::images::GuestFiles;
-use quorate::log::{AgreedTime, Entry};
-use quorate::store::SCHEMA_VERSION;
+use quorate_guest::files::images::GuestFiles;
+use quorate_guest::settings::Cluster;
+use quorate_protocol::log::{AgreedTime, Entry};
+use quorate_store::SCHEMA_VERSION;
 
 use crate::offers::views_stay;
 use crate::site::{Database, PROGRAM, RELEASES, Site, said, tool};

@@ -87,7 +87,7 @@ pub fn until<T>(mut look: impl FnMut() -> Result<T, String>) -> T {
 impl Site {
     /// An empty folder and an empty database, or `None` where that is not possible.
     pub fn empty(program: &Path, database: Database) -> Option<Site> {
-        quorate::demo::topology::isolate()
+        quorate_demo::topology::isolate()
             .map_err(|error| harness::skip(&error.to_string()))
             .ok()?;
         tool(Path::new("/"), "ip link set lo up");

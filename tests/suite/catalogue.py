@@ -66,7 +66,6 @@ def rust_tests(targets: list[str]) -> list[Test]:
 
 def scripts() -> list[Test]:
     commands = {
-        "interface": ["tests/released/interface"],
         "sanitizers": ["tests/sanitize"],
         "sanitized corpus": ["tests/sanitize", "pc::fuzzed::", "pc::corners::", "harm"],
         "arm64 host": ["tests/arm64-host"],

@@ -4,12 +4,12 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
-use quorate::config::{Config, Mode};
-use quorate::guest::Guest;
-use quorate::guest::images::{GuestFiles, networks};
-use quorate::log::{AgreedTime, Entry, Grant, Input, InputId, NodeId, Payload, Term};
-use quorate::replay::{Source, Wanted, begin};
-use quorate::store::TIMEOUT;
+use quorate_guest::files::images::{GuestFiles, networks};
+use quorate_guest::replay::{Source, Wanted, begin};
+use quorate_guest::settings::{Config, Mode};
+use quorate_guest::state::Guest;
+use quorate_protocol::log::{AgreedTime, Entry, Grant, Input, InputId, NodeId, Payload, Term};
+use quorate_store::TIMEOUT;
 
 use crate::site::{Site, Store, rows};
 
@@ -73,7 +73,7 @@ fn a_fork_runs(store: Store, into: &str) {
     }
 
     // Another name, key, log, network; the same guest.
-    let config = Config::load(&site.path("what-if/node.toml")).unwrap();
+    let config = Config::at_start(&site.path("what-if/node.toml")).unwrap();
     assert_eq!(config.cluster.machine, "what-if");
     assert_ne!(config.taps[0].name, site.config.taps[0].name);
     let (Mode::Nat(fork), Mode::Nat(original)) =
@@ -177,7 +177,7 @@ fn a_fork_is_run_by_a_node() {
     };
     let before = site.rows();
     site.replay(&["--to", "64", "--fork", "what-if"]);
-    let tap = Config::load(&site.path("what-if/node.toml"))
+    let tap = Config::at_start(&site.path("what-if/node.toml"))
         .unwrap()
         .taps
         .remove(0)

@@ -11,11 +11,11 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::process::Command;
 
-use quorate::checkpoint::Trust;
-use quorate::config::create_key_file;
-use quorate::explain::rfc3339;
-use quorate::log::Index;
-use quorate::replay::{Moment, Rebuilt, Seeker, Wanted, begin};
+use quorate_guest::checkpoint::Trust;
+use quorate_guest::explain::rfc3339;
+use quorate_guest::replay::{Moment, Rebuilt, Seeker, Wanted, begin};
+use quorate_guest::settings::create_key_file;
+use quorate_protocol::log::Index;
 use site::{START, Site, Store, look};
 
 /// Moments of the conversation: switched on, booting, in the middle of it, before and after the reset at its end.
@@ -215,9 +215,9 @@ fn the_program_explains_entries() {
         assert!(typed.contains(word), "{typed} holds {word:?}");
     }
     assert!(show(0, &[]).contains("genesis: the machine is powered on"));
-    let frame = |entry: &&quorate::log::Entry| {
+    let frame = |entry: &&quorate_protocol::log::Entry| {
         let first = entry.inputs.first().map(|input| &input.payload);
-        matches!(first, Some(quorate::log::Payload::Frame { .. }))
+        matches!(first, Some(quorate_protocol::log::Payload::Frame { .. }))
     };
     let index = site.entries.iter().find(frame).unwrap().index.0;
     let index = usize::try_from(index).unwrap();

@@ -6,12 +6,12 @@ use std::process::{Command, Output, Stdio};
 
 use harness::conversation::{emitted, firmware, record};
 use harness::postgres::{Options, Postgres};
-use quorate::config::Config;
-use quorate::guest::Guest;
-use quorate::guest::images::{GuestFiles, networks};
-use quorate::log::{AgreedTime, Entry, Grant, Log, Term};
-use quorate::replay::Source;
-use quorate::store::{Missing, TIMEOUT, migrate, open};
+use quorate_guest::files::images::{GuestFiles, networks};
+use quorate_guest::replay::Source;
+use quorate_guest::settings::Config;
+use quorate_guest::state::Guest;
+use quorate_protocol::log::{AgreedTime, Entry, Grant, Log, Term};
+use quorate_store::{Missing, TIMEOUT, migrate, open};
 use tempfile::TempDir;
 
 /// 2026-11-28T07:00:00Z.
@@ -118,7 +118,7 @@ impl Site {
         let node = "node = \"a\"\nstate_dir = \"state\"\n[tap]\nname = \"tap0\"\n";
         fs::write(folder.path().join("cluster.toml"), cluster).unwrap();
         fs::write(folder.path().join("node.toml"), node).unwrap();
-        let config = Config::load(&folder.path().join("node.toml")).unwrap();
+        let config = Config::at_start(&folder.path().join("node.toml")).unwrap();
         Some(Site {
             folder,
             config,
@@ -169,7 +169,7 @@ impl Site {
     }
 
     /// All rows, as they are in the database.
-    pub fn rows(&self) -> Vec<quorate::log::Row> {
+    pub fn rows(&self) -> Vec<quorate_protocol::log::Row> {
         rows(&self.url(), "door")
     }
 
@@ -218,12 +218,12 @@ pub fn look(guest: &Guest, console: usize, packets: usize) -> Seen {
     }
 }
 
-pub fn rows(url: &str, machine: &str) -> Vec<quorate::log::Row> {
+pub fn rows(url: &str, machine: &str) -> Vec<quorate_protocol::log::Row> {
     runtime().block_on(async {
         let log = open(url, machine, TIMEOUT, Missing::Refuse).await.unwrap();
         let (mut rows, mut from) = (Vec::new(), 0);
         loop {
-            let page = log.read_range(quorate::log::Index(from), 1000).await.unwrap();
+            let page = log.read_range(quorate_protocol::log::Index(from), 1000).await.unwrap();
             let Some(last) = page.last() else { return rows };
             from = last.index.0 + 1;
             rows.extend(page);

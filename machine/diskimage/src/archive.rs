@@ -160,7 +160,6 @@ impl Archive {
     ///
     /// # Errors
     /// Its description is damaged, or names a disk that is not here.
-    #[doc(hidden)]
     pub fn description(&self) -> Result<Description, ImageError> {
         let is_other = |name: &str| {
             [".vmx", ".xml", ".conf", "index.yaml"]
@@ -239,7 +238,6 @@ impl Archive {
     }
 
     /// The file with this name.
-    #[doc(hidden)]
     pub fn file(&self, wanted: &str) -> Option<&Slice> {
         self.files.iter().find(|(name, _)| name == wanted).map(|(_, file)| file)
     }

@@ -28,16 +28,13 @@ pub use archive::Archive;
 pub use completeness::{Flaw, flaw};
 pub use compression::Compression;
 pub use contents::{Contents, OnDisk, Slice, start};
-#[doc(hidden)]
 pub use description::{Controller, Description, Drive, Nic};
 pub use drivers::{VirtioSign, virtio_sign};
 pub use error::ImageError;
 pub use fat::{VOLUME_BYTES_MAX, volume};
 pub use format::{Backing, Format, backing, open};
-#[doc(hidden)]
 pub use format::{check_whole, flat_extent};
 pub use identity::{Hashes, PIECE_BYTES, hash, hash_observed};
-#[doc(hidden)]
 pub use inspect::{BITLOCKER, efi_program, starts_windows};
 pub use inspect::{Inspection, Loader, Part, inspect};
 pub use partitions::{Partition, Table};

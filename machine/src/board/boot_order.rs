@@ -2,10 +2,10 @@
 
 use super::slots::Occupant;
 use super::{Architecture, Board, Kind};
+use crate::Definition;
 use crate::Version3;
 use crate::devices::fw_cfg::Items;
 use crate::devices::pci::{FIRST_DEVICE, ecam};
-use crate::whole::Definition;
 
 const CD_DRIVE: usize = Version3::CD_DRIVE as usize;
 

@@ -1,6 +1,7 @@
 //! Boards as tables: the address of each memory region and device, and the interrupt line of each output. No board has code
 //! of its own.
 
+use crate::Definition;
 pub use crate::architecture::Architecture;
 use crate::arm64;
 use crate::boot::device_tree::DtDevice;
@@ -28,7 +29,6 @@ use crate::devices::vga::{self, Vga};
 use crate::devices::virtio::empty::Empty;
 use crate::devices::virtio::{Pci, mem};
 use crate::devices::zero::Zero;
-use crate::whole::{AsWhole, Definition};
 use crate::x86::chipset;
 use crate::{BoardOptions, Boot, Screens, Transport};
 
@@ -272,8 +272,7 @@ impl Board {
     }
 
     /// Its memory for `definition`; `None` if the board does not take that much RAM.
-    pub fn memory_for(&self, definition: &impl AsWhole<Definition>) -> Option<Vec<MemoryBlock>> {
-        let definition = &*definition.whole();
+    pub fn memory_for(&self, definition: &Definition) -> Option<Vec<MemoryBlock>> {
         let mut memory = self.memory_with(definition.ram_bytes)?;
         if let (Architecture::X86_64, Some(firmware)) = (self.architecture, definition.boot.firmware()) {
             memory[0] = boot::bios::rom(firmware.len(), memory[0].bytes);
@@ -326,8 +325,7 @@ impl Board {
     }
 
     /// Everything on the bus besides memory: devices, then the core's own registers.
-    pub fn regions(&self, definition: &impl AsWhole<Definition>) -> Vec<Region> {
-        let definition = &*definition.whole();
+    pub fn regions(&self, definition: &Definition) -> Vec<Region> {
         let devices = self.placements(definition.options).map(|device| match device.kind {
             Kind::FirmwareFlash => firmware_variables(definition).unwrap_or(Region { base: 0, bytes: 0 }),
             _ => Region {
@@ -346,8 +344,7 @@ impl Board {
     }
 
     /// What a device tree says of it to what it boots.
-    pub fn described(&self, definition: &impl AsWhole<Definition>) -> Vec<DtDevice> {
-        let definition = &*definition.whole();
+    pub fn described(&self, definition: &Definition) -> Vec<DtDevice> {
         let processors = definition.options.cpus.map(|cpus| DtDevice::Processors {
             registers: arm64::cores::WANTED,
             count: cpus.max,
@@ -395,8 +392,7 @@ impl Board {
 
 impl Kind {
     /// A device after power on. The board takes `definition`.
-    pub fn build(self, definition: &impl AsWhole<Definition>) -> Box<dyn Device> {
-        let definition = &*definition.whole();
+    pub fn build(self, definition: &Definition) -> Box<dyn Device> {
         match self {
             Kind::Uart { .. } => Box::new(Uart::new()),
             Kind::Lan9118 { nic } => Box::new(Lan9118::new(definition.macs[usize::from(nic)])),

@@ -4,6 +4,7 @@
 
 use super::pc_x86_64::{self, on_ports, ports, wire};
 use super::{Board, Kind, Placement, PortTarget, Ports, slots, with_boot_order};
+use crate::Definition;
 use crate::boot::acpi::pc2::{self, KEYBOARD_LINE, MOUSE_LINE, VGA_WINDOW};
 use crate::boot::acpi::processors;
 use crate::boot::smbios;
@@ -13,7 +14,6 @@ use crate::devices::i8042::I8042;
 use crate::devices::pci::config::Config;
 use crate::devices::pci::{DEVICES_MAX, PciHost};
 use crate::devices::{i6300esb, vga};
-use crate::whole::Definition;
 use crate::x86::chipset;
 use crate::{Boot, Pc};
 

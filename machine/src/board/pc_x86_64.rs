@@ -4,6 +4,7 @@
 //! The firmware stands below 4 GiB, where the CPU begins, and its last 128 KiB also below 1 MiB, in memory.
 
 use super::{Architecture, Board, Kind, Placement, PortTarget, Ports, Wire, behind_pci};
+use crate::Definition;
 use crate::Transport;
 use crate::boot::acpi::pc::{POWER_LINE, POWER_PORTS};
 use crate::cpu::MemoryBlock;
@@ -12,7 +13,6 @@ use crate::devices::cmos::Cmos;
 use crate::devices::ns16550::Ns16550;
 use crate::devices::pci::{ADDRESS, WINDOW_BASE, WINDOW_BYTES};
 use crate::devices::pit::{PORT_61, Pit};
-use crate::whole::{AsWhole, Definition};
 use crate::x86;
 
 /// Longest firmware: OVMF_CODE_4M.fd.
@@ -98,8 +98,7 @@ pub const BOARD: Board = Board {
 };
 
 /// The RAM of a machine on this board, which takes `definition`.
-pub fn ram(definition: &impl AsWhole<Definition>) -> Vec<MemoryBlock> {
-    let definition = &*definition.whole();
+pub fn ram(definition: &Definition) -> Vec<MemoryBlock> {
     let memory = BOARD.with(definition.options).memory_with(definition.ram_bytes);
     let memory = memory.expect("the board takes the definition").into_iter();
     memory.filter(|block| block.writable).collect()

@@ -2,6 +2,7 @@
 //! machines have, then the cards and disks that were added later.
 
 use super::{Board, Kind};
+use crate::Definition;
 use crate::devices::Device;
 use crate::devices::ahci::{self, Ahci};
 use crate::devices::e1000::{self, E1000};
@@ -19,7 +20,6 @@ use crate::devices::virtio::rng::Rng;
 use crate::devices::virtio::scsi::{ScsiCd, ScsiDisk};
 use crate::devices::virtio::{Legacy, Mmio, Pci, VirtioDevice};
 use crate::disk::Disk;
-use crate::whole::Definition;
 use crate::{Added, ScreenDevice, Screens, Transport};
 
 const CHECKED: &str = "the definition's disks were checked";

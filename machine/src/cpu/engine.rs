@@ -35,7 +35,6 @@ use unicorn_engine_sys::{self as sys, ControlType, RegisterARM64, RegisterARM64C
 pub use unicorn_engine_sys::ENGINE_ID;
 
 /// The level of x86-64 that direct blocks use on this host: 2 or 3, or 0 if it gets none.
-#[doc(hidden)]
 #[must_use]
 pub fn host_direct_level() -> u8 {
     // SAFETY: it only asks the processor.

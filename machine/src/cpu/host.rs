@@ -29,7 +29,6 @@ pub fn host_lacks_for_v3() -> Vec<&'static str> {
 }
 
 /// The model whose programs run fastest on a host with these extensions, as [`host_processor`] names them.
-#[doc(hidden)]
 #[must_use]
 pub fn fastest_model(extensions: &[&str]) -> CpuModel {
     match V3.split(' ').all(|name| extensions.contains(&name)) {

@@ -27,7 +27,6 @@ pub mod i6300esb;
 pub mod i8042;
 pub mod lan9118;
 mod mmc;
-#[doc(hidden)]
 pub mod nic;
 pub mod ns16550;
 mod pace;
@@ -142,13 +141,11 @@ pub trait Device: Send {
     }
 
     /// Of a NIC: how many of these frames it would not lose for lack of room.
-    #[doc(hidden)]
     fn room_for(&self, frames: nic::Offered<'_, '_>) -> usize {
         frames.count()
     }
 
     /// Of a NIC: the frames that it has lost.
-    #[doc(hidden)]
     fn losses(&self) -> nic::Losses {
         nic::Losses::default()
     }
@@ -158,7 +155,6 @@ pub trait Device: Send {
     fn skip(&mut self, _ns: u64) {}
 
     /// Of a real-time clock: real time is so many seconds ahead of agreed time. [`Device::save`] leaves that out.
-    #[doc(hidden)]
     fn set_clock_lead(&mut self, _seconds: i64) {}
 
     /// The board's reset line: registers and queues as after power on. Counters that only people read may stay.

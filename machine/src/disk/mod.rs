@@ -24,7 +24,6 @@ pub(crate) use overlay::frozen::FrozenBlocks;
 pub(crate) use overlay::lost::Pattern;
 pub use overlay::{Mark, Overlay};
 pub use scratch::{Contents, Hold, IN_MEMORY_MAX, Lent, Scratch, Slot, Slots};
-#[doc(hidden)]
 pub use scratch::{Hashed, Lender, Loans};
 
 use crate::Digest;
@@ -50,14 +49,12 @@ pub trait Image: Send + Sync {
     fn read(&self, offset: u64, buffer: &mut [u8]);
 
     /// The same, but returns false where the host would have to give up.
-    #[doc(hidden)]
     fn try_read(&self, offset: u64, buffer: &mut [u8]) -> bool {
         self.read(offset, buffer);
         true
     }
 
     /// How many bytes from `offset` on are known to be zero without reading them. It depends on the host, so no guest may notice it.
-    #[doc(hidden)]
     fn zeroes(&self, _offset: u64) -> u64 {
         0
     }
@@ -187,7 +184,6 @@ impl Disk {
 
 impl Overlay {
     /// The bytes that the guest has read and written in this process. They are neither saved nor digested.
-    #[doc(hidden)]
     pub fn traffic(&self) -> [u64; 2] {
         self.traffic.each_ref().map(|bytes| bytes.load(Relaxed))
     }
@@ -201,7 +197,6 @@ impl Overlay {
     }
 
     /// As [`Image::zeroes`].
-    #[doc(hidden)]
     pub fn zeroes(&self, offset: u64) -> u64 {
         let written = u32::try_from(offset / BLOCK_BYTES as u64)
             .ok()

@@ -120,7 +120,6 @@ impl Slots {
     }
 
     /// Slots that `lender` fills and frees. They only read `scratch`.
-    #[doc(hidden)]
     pub fn borrowed(scratch: Box<dyn Scratch>, in_memory_max: usize, lender: Box<dyn Lender>) -> Arc<Slots> {
         Slots::over(scratch, in_memory_max, Some(lender))
     }
@@ -163,7 +162,6 @@ impl Slots {
     }
 
     /// While such a slot is in use, the next block of a disk with that hash shares it, and is not written.
-    #[doc(hidden)]
     pub fn offer<'a>(&self, slots: impl Iterator<Item = (Digest, &'a Slot)>) {
         for (hash, slot) in slots {
             let mut offered = self.offered(&hash);
@@ -205,7 +203,6 @@ impl Slots {
     }
 
     /// Passes at most `count` free blocks to `discard`, ascending, each once until it is used again. It leaves `spare` for the next writes.
-    #[doc(hidden)]
     pub fn shrink(&self, spare: usize, count: usize, discard: impl FnOnce(&[u32])) {
         while self.room().collect(COLLECTED_AT_ONCE) {}
         let mut room = self.room();
@@ -233,7 +230,6 @@ impl Slots {
     }
 
     /// A slot for each of these `blocks`: one that was [offered](Slots::offer), or a free one.
-    #[doc(hidden)]
     pub fn store(self: &Arc<Slots>, blocks: &[Hashed<'_>]) -> Vec<Slot> {
         if let Some(lender) = &self.lender {
             return lender.store(blocks).into_iter().map(|it| self.adopt(it)).collect();
@@ -328,7 +324,6 @@ impl Slot {
     }
 
     /// Another owner of the same contents.
-    #[doc(hidden)]
     #[must_use]
     pub fn share(&self) -> Slot {
         Slot(self.lend())
@@ -362,7 +357,6 @@ impl Lent {
     }
 
     /// Another owner of the same contents.
-    #[doc(hidden)]
     #[must_use]
     pub fn share(&self) -> Slot {
         Slot(self.clone())

@@ -5,7 +5,6 @@ use crate::cpu::Engine;
 use crate::processor::Processor;
 
 /// What a [`Disturbance`] makes the engine forget at some of its stops.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Flush {
     Nothing,
@@ -15,7 +14,6 @@ pub enum Flush {
 }
 
 /// A disturbance of the engine that must not show in any digest. For tests.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy)]
 pub struct Disturbance {
     /// Seed of the random choices.
@@ -28,37 +26,31 @@ pub struct Disturbance {
 
 impl Machine {
     /// Makes the engine's direct blocks those of a host without x86-64-v3. A [`Disturbance`] does so at half of its stops.
-    #[doc(hidden)]
     pub fn use_narrow_blocks(&mut self) {
         self.cpu.flush(|engine| engine.set_narrow(true));
     }
 
     /// Makes the engine translate as it does on a host without direct blocks. A [`Disturbance`] does so at half of its stops.
-    #[doc(hidden)]
     pub fn use_portable_code(&mut self) {
         self.cpu.flush(|engine| engine.set_portable(true));
     }
 
     /// How many blocks the first vCPU has not translated in that way.
-    #[doc(hidden)]
     pub fn direct_blocks(&self) -> u64 {
         self.cpu.engine().direct_blocks()
     }
 
     /// Makes the engine form regions of blocks that are not hot. A [`Disturbance`] does so at half of its stops.
-    #[doc(hidden)]
     pub fn make_regions_eagerly(&mut self) {
         self.cpu.flush(|engine| engine.set_eager(true));
     }
 
     /// How many regions the first vCPU has made.
-    #[doc(hidden)]
     pub fn direct_regions(&self) -> u64 {
         self.cpu.engine().direct_regions()
     }
 
     /// Disturbs the engine from now on, or no longer.
-    #[doc(hidden)]
     pub fn disturb(&mut self, disturbance: Option<Disturbance>) {
         self.disturbance = disturbance;
         self.system.stop_at = u64::MAX;

@@ -7,7 +7,6 @@ use crate::x86::chipset::Generation;
 impl Machine {
     /// The next entry is of this `era` of the log. Another era than before says that the machine has gone back in time: it gets a new
     /// generation ID, which depends on the `entropy`.
-    #[doc(hidden)]
     pub fn enter_era(&mut self, era: u64, entropy: &[u8; 32]) {
         if let Some(mut present) = self.generation().filter(|it| it.era != era) {
             present.era = era;

@@ -10,7 +10,6 @@ impl Machine {
     ///
     /// # Errors
     /// The disk is read-only, or has used up its quota.
-    #[doc(hidden)]
     pub fn lose(&mut self, (disk, number): (usize, u32), pattern: Pattern) -> Result<(), DiskError> {
         let mut listed = self.snapshots.listed.take();
         for snapshot in listed

@@ -83,7 +83,6 @@ impl Machine {
     }
 
     /// The digest of the machine as it is now. Of the memory, it covers only this `part`.
-    #[doc(hidden)]
     pub fn begin_digest(&mut self, part: Part) -> LateDigest {
         LateDigest {
             description: self.description(),
@@ -92,13 +91,11 @@ impl Machine {
     }
 
     /// Hashes about so many `pages` for the digests that have begun.
-    #[doc(hidden)]
     pub fn hash_some(&mut self, pages: usize) {
         self.cpu.engine_mut().hash_some(pages);
     }
 
     /// Hashes about so many written `blocks` of disks and snapshots, so that the next digest need not.
-    #[doc(hidden)]
     pub fn hash_disks_ahead(&mut self, mut blocks: usize) {
         self.system
             .bus
@@ -108,7 +105,6 @@ impl Machine {
     }
 
     /// Moves about so many `blocks` of snapshots out of memory, so that the next step of a snapshot need not.
-    #[doc(hidden)]
     pub fn spill_snapshots(&mut self, mut blocks: usize) {
         self.snapshots
             .memory
@@ -117,7 +113,6 @@ impl Machine {
     }
 
     /// The bytes of memory that were written since the last mark: for the first time, and again. They depend on the host.
-    #[doc(hidden)]
     pub fn memory_written_bytes(&mut self) -> [u64; 2] {
         let all = self
             .cpu
@@ -129,7 +124,6 @@ impl Machine {
     }
 
     /// Reads all pages that are not zero again.
-    #[doc(hidden)]
     pub fn scrub_all_memory(&mut self) {
         for (_, tree, (_, ram)) in self.cpu.engine_mut().trees_mut() {
             tree.scrub(ram, 0); // it begins anew
@@ -138,7 +132,6 @@ impl Machine {
     }
 
     /// Reads about so many `pages` again, each in its turn. If a bit has flipped in one, the next digest that covers it shows that.
-    #[doc(hidden)]
     pub fn scrub_memory(&mut self, pages: u64) {
         let used = self.ram_used_bytes().max(1);
         for (_, tree, (_, ram)) in self.cpu.engine_mut().trees_mut() {

@@ -28,12 +28,12 @@ mod resume;
 mod snapshots;
 mod transplant;
 
-#[doc(hidden)]
 pub use {
     crate::ram::Part,
     memory::{LateDigest, Turns},
 };
 
+use crate::Definition;
 use crate::core::Core;
 use crate::cpu::{ENGINE_ID, Engine, MProfile, MemoryBlock, Register};
 use crate::definition::DefinitionError;
@@ -45,7 +45,6 @@ use crate::ram::{PAGE_BYTES, is_zero};
 use crate::snapshots::Listed;
 use crate::strict::Hal;
 use crate::time::TIME_MAX;
-use crate::whole::{AsWhole, Definition};
 use crate::{Added, AgreedTime, Digest, Revision, State};
 use serde::{Deserialize, Serialize};
 
@@ -196,8 +195,7 @@ impl Machine {
     }
 
     /// The machine that [`Machine::save`] described. `state` may be anything: it is checked.
-    pub fn restore(definition: &impl AsWhole<Definition>, state: &State) -> Result<Self, StateError> {
-        let definition = &*definition.whole();
+    pub fn restore(definition: &Definition, state: &State) -> Result<Self, StateError> {
         let (machine, saved_from) = Machine::load(definition, state)?;
         check_engine(state)?;
         if saved_from == machine.defined.digest {
@@ -208,12 +206,7 @@ impl Machine {
     }
 
     /// The same, in strict mode; see [`Machine::strict`].
-    pub fn strict_from(
-        definition: &impl AsWhole<Definition>,
-        state: &State,
-        hal: Box<dyn Hal>,
-    ) -> Result<Self, StateError> {
-        let definition = &*definition.whole();
+    pub fn strict_from(definition: &Definition, state: &State, hal: Box<dyn Hal>) -> Result<Self, StateError> {
         let (machine, saved_from) = Machine::load_into(Machine::strict(definition, hal)?, state)?;
         check_engine(state)?;
         if saved_from == machine.defined.digest {
@@ -228,8 +221,7 @@ impl Machine {
     ///
     /// # Errors
     /// `state` is incomplete or from different hardware.
-    pub fn check(definition: &impl AsWhole<Definition>, state: &State) -> Result<(), StateError> {
-        let definition = &*definition.whole();
+    pub fn check(definition: &Definition, state: &State) -> Result<(), StateError> {
         definition.check()?;
         if old::is_old(&state.0) {
             return old::resume(definition, &state.0).map(drop);

@@ -9,11 +9,11 @@ use std::io::Read;
 
 use super::parts::{BLOCK_BYTES, Space};
 use super::{Description, HEADER_BYTES, MAGIC, PAGE_RECORD_BYTES, StateError, digest_of, read_description};
+use crate::Definition;
 use crate::Digest;
 use crate::cpu::KNOWN_CODE_BASE;
 use crate::disk::{Disk, DiskError, Overlay};
 use crate::machine::Machine;
-use crate::whole::{AsWhole, Definition};
 
 const VERSION: u32 = 3;
 /// The devices that the boards have got since.
@@ -50,8 +50,7 @@ impl OldAssembly {
     ///
     /// # Errors
     /// `description` is none of format 3, or it is of other hardware than `definition`.
-    pub fn new(definition: &impl AsWhole<Definition>, description: &[u8]) -> Result<Self, StateError> {
-        let definition = &*definition.whole();
+    pub fn new(definition: &Definition, description: &[u8]) -> Result<Self, StateError> {
         let length = description.len();
         let after_engine = description.get(32..).and_then(<[u8]>::split_first_chunk::<4>);
         let (version, encoded) = after_engine.ok_or(StateError::NotAState { length })?;
@@ -65,8 +64,7 @@ impl OldAssembly {
     ///
     /// # Errors
     /// It is incomplete or damaged, or it is of other hardware than `definition`.
-    pub fn read(definition: &impl AsWhole<Definition>, mut saved: impl Read, length: u64) -> Result<Self, StateError> {
-        let definition = &*definition.whole();
+    pub fn read(definition: &Definition, mut saved: impl Read, length: u64) -> Result<Self, StateError> {
         let header: [u8; HEADER_BYTES] = array(&mut saved)?;
         if !is_old(&header) {
             let length = length as usize;
@@ -175,8 +173,7 @@ impl OldAssembly {
     ///
     /// # Errors
     /// A disk does not hold what it held in the old machine.
-    pub fn finish(mut self, definition: &impl AsWhole<Definition>) -> Result<Converted, StateError> {
-        let definition = &*definition.whole();
+    pub fn finish(mut self, definition: &Definition) -> Result<Converted, StateError> {
         self.description.devices = self.devices()?;
         self.description.hardware = self.machine.defined.hardware;
         let OldAssembly {
@@ -223,8 +220,7 @@ impl Machine {
     ///
     /// # Errors
     /// This machine has other hardware, or the host has no memory for another one.
-    pub fn booting(mut self, definition: &impl AsWhole<Definition>) -> Result<Machine, StateError> {
-        let definition = &*definition.whole();
+    pub fn booting(mut self, definition: &Definition) -> Result<Machine, StateError> {
         let mut fresh = Machine::new(definition)?;
         if fresh.defined.hardware != self.defined.hardware {
             return Err(StateError::OtherDefinition);

@@ -9,7 +9,6 @@
 mod frozen;
 mod hashed;
 
-#[doc(hidden)]
 pub use {
     crate::ram::FrozenPage,
     frozen::{FrozenDisks, FrozenMemory},
@@ -17,13 +16,13 @@ pub use {
 };
 
 use super::{SNAPSHOT, StateError, engine_identity, read_description};
+use crate::Definition;
 use crate::Digest;
 use crate::cpu::{Engine, MemoryBlock};
 use crate::disk::{self, Contents, Overlay, Slot};
 use crate::machine::Machine;
 use crate::ram::{self, PAGE_BYTES};
 use crate::snapshots::{DISK_LAYERS, LayerId, SNAPSHOTS_MAX};
-use crate::whole::{AsWhole, Definition};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -131,7 +130,6 @@ impl Machine {
     }
 
     /// The disk of this number, for tests that write to it without a driver.
-    #[doc(hidden)]
     pub fn disk_mut(&mut self, number: u8) -> Option<&mut Overlay> {
         self.system.bus.disk_mut(number.into()).map(|(_, disk)| disk)
     }
@@ -265,8 +263,7 @@ impl Assembly {
     ///
     /// # Errors
     /// `definition` is invalid.
-    pub fn new(definition: &impl AsWhole<Definition>) -> Result<Self, StateError> {
-        let definition = &*definition.whole();
+    pub fn new(definition: &Definition) -> Result<Self, StateError> {
         let mut machine = Machine::new(definition)?;
         machine.clear_memory();
         let any_engine = false;
@@ -277,8 +274,7 @@ impl Assembly {
     ///
     /// # Errors
     /// `definition` is invalid.
-    pub fn of_any_engine(definition: &impl AsWhole<Definition>) -> Result<Self, StateError> {
-        let definition = &*definition.whole();
+    pub fn of_any_engine(definition: &Definition) -> Result<Self, StateError> {
         let any_engine = true;
         Ok(Assembly {
             any_engine,

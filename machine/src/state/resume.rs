@@ -1,16 +1,15 @@
 //! Lets a saved machine go on at a later time.
 
 use super::{StateError, old};
+use crate::Definition;
 use crate::time::Span;
-use crate::whole::{AsWhole, Definition};
 use crate::{AgreedTime, Grant, Machine, State};
 
 impl Machine {
     /// A machine that continues from the saved state of another machine with the same hardware. It is switched on at
     /// `definition.start` with the registers, memory and disks of that machine, and takes its randomness from its own seed.
     /// The guest does not notice the time in between, except on its real-time clock. Another engine may have saved it.
-    pub fn resume(definition: &impl AsWhole<Definition>, state: &State) -> Result<Self, StateError> {
-        let definition = &*definition.whole();
+    pub fn resume(definition: &Definition, state: &State) -> Result<Self, StateError> {
         if old::is_old(&state.0) {
             return old::resume(definition, &state.0);
         }

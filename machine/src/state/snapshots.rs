@@ -39,7 +39,6 @@ impl Machine {
     }
 
     /// The sum of [`SnapshotInfo::reverts`].
-    #[doc(hidden)]
     #[must_use]
     pub fn reverts(&self) -> u64 {
         self.snapshots
@@ -51,7 +50,6 @@ impl Machine {
     }
 
     /// Frees the blocks of deleted snapshots at once, instead of a few in each entry. The guest cannot tell.
-    #[doc(hidden)]
     pub fn free_deleted(&mut self) {
         self.layers_mut().for_each(|(_, layer)| layer.free_all());
     }

@@ -2,8 +2,8 @@
 
 use super::parts::Space;
 use super::{StateError, read_description};
+use crate::Definition;
 use crate::Machine;
-use crate::whole::{AsWhole, Definition};
 
 impl Machine {
     /// What [`Machine::resume`] makes of this machine's saved state. It takes over the disks and snapshots, and leaves this one of no use.
@@ -11,10 +11,8 @@ impl Machine {
     ///
     /// # Errors
     /// `definition` has other hardware.
-    #[doc(hidden)]
-    pub fn transplant(&mut self, definition: &impl AsWhole<Definition>) -> Result<Machine, StateError> {
-        let definition = &*definition.whole();
-        self.change_devices(&definition.macs, &definition.disks, definition.cd.as_ref())?;
+    pub fn transplant(&mut self, definition: &Definition) -> Result<Machine, StateError> {
+        self.change(&definition.macs, &definition.disks, definition.cd.as_ref())?;
         self.settle();
         self.current_digest();
         let (mut next, description) = (Machine::new(definition)?, read_description(&self.description())?);

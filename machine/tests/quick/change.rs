@@ -14,6 +14,8 @@ fn definition() -> Definition {
         ram_bytes: 32 << 20,
         macs: vec![MAC],
         disks: vec![Disk::from_bytes(vec![1; 1024], false)],
+        cd: None,
+        version_3: None,
         added: vec![],
         seed: [0; 32],
         start: AgreedTime(0),
@@ -37,12 +39,12 @@ fn a_change_that_is_refused_changes_nothing() {
         vec![Disk::from_bytes(vec![2; 1024], false)],
         vec![Disk::from_bytes(vec![1; 1024], true)],
     ] {
-        assert_eq!(machine.change(&[MAC], &disks), Err(DefinitionError::Change));
+        assert_eq!(machine.change(&[MAC], &disks, None), Err(DefinitionError::Change));
     }
-    assert_eq!(machine.change(&[], &disks), Err(DefinitionError::Change));
-    assert!(machine.change(&[MAC; 9], &disks).is_err());
-    assert!(machine.change(&[MAC; 2], &vec![first(); 8]).is_err());
-    assert!(machine.change(&[MAC; 2], &[first().with_length(1025)]).is_err());
+    assert_eq!(machine.change(&[], &disks, None), Err(DefinitionError::Change));
+    assert!(machine.change(&[MAC; 9], &disks, None).is_err());
+    assert!(machine.change(&[MAC; 2], &vec![first(); 8], None).is_err());
+    assert!(machine.change(&[MAC; 2], &[first().with_length(1025)], None).is_err());
     assert_eq!(machine.digest(), digest);
 }
 
@@ -54,7 +56,7 @@ fn flash_keeps_its_number_when_a_disk_is_added() {
     machine.current_digest();
     let mark = machine.mark();
     definition.disks.push(Disk::from_bytes(vec![2; 512], false));
-    machine.change(&definition.macs, &definition.disks).unwrap();
+    machine.change(&definition.macs, &definition.disks, None).unwrap();
     machine.current_digest();
     assert_eq!(machine.changed_since(Some(&mark)).count(), 0);
     definition.added = vec![Added::Disk];

@@ -338,6 +338,8 @@ fn definitions_that_make_no_machine_say_why() {
         ram_bytes: 0,
         macs: vec![[0; 6]],
         disks: vec![],
+        cd: None,
+        version_3: None,
         added: vec![],
         seed: [0; 32],
         start: AgreedTime(0),

@@ -122,6 +122,8 @@ impl Ours {
             boot: machine::Boot::Firmware(std::fs::read(firmware).unwrap()),
             ram_bytes: 0,
             disks: vec![],
+            cd: None,
+            version_3: None,
             added: vec![],
             seed: [0; 32],
             macs: vec![STATION],

@@ -115,7 +115,7 @@ fn is_transplanted(definition: &Definition, wanted: &Definition) {
     };
     let mut twin = Machine::restore(definition, &machine.save()).unwrap();
     if !wanted.added.is_empty() {
-        twin.change(&wanted.macs, &wanted.disks).unwrap();
+        twin.change(&wanted.macs, &wanted.disks, None).unwrap();
     }
     let mut resumed = Machine::resume(&elsewhere, &twin.save()).unwrap();
     let (mut moved, mut store) = (machine.transplant(&elsewhere).unwrap(), Store::default());
@@ -186,7 +186,7 @@ fn a_machine_that_has_got_a_disk_boots_from_the_disks_of_the_snapshot() {
     assert_eq!(printed(&apply(&mut machine, &[act("a", CREATE)], 50_000)), "starts=1\n");
     assert_eq!(printed(&apply(&mut machine, &[Input::Reset], 50_000)), "starts=2\n");
     let disks = [definition.disks[0].clone(), Disk::from_bytes(vec![0; 512], false)];
-    machine.change(&definition.macs, &disks).unwrap();
+    machine.change(&definition.macs, &disks, None).unwrap();
     assert!(machine.snapshots()[0].boots);
     let reverted = apply(&mut machine, &[act("a", SnapshotAction::Revert)], 50_000);
     assert_eq!(printed(&reverted), "starts=2\n");

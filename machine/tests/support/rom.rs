@@ -37,6 +37,8 @@ pub fn compile(folder: &Path, name: &str, rom: &Path) -> io::Result<Definition> 
         ram_bytes: 64 << 20,
         macs: vec![[2, 0, 0, 0, 0, 1]],
         disks: vec![],
+        cd: None,
+        version_3: None,
         added: vec![],
         seed: [5; 32],
         start: AgreedTime(1_000),

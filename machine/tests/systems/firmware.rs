@@ -18,6 +18,8 @@ fn definition(firmware: Vec<u8>) -> Definition {
         ram_bytes: 128 << 20,
         macs: vec![],
         disks: vec![],
+        cd: None,
+        version_3: None,
         added: vec![],
         seed: [4; 32],
         start: AgreedTime(1_700_000_000_000_000_000),

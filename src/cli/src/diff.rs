@@ -81,7 +81,7 @@ pub(super) fn diff(arguments: &DiffArgs, config: impl FnOnce() -> Result<Config,
     let genesis = source.first()?;
     let mut rebuilt = begin(&source, cluster, &files, at, Wanted::State)?;
     rebuilt.advance(&mut source, at, &mut (), |_| ())?;
-    let found = left.load_alone(&files.whole_definition(cluster, &genesis), &networks(cluster), at)?;
+    let found = left.load_alone(&files.definition(cluster, &genesis), &networks(cluster), at)?;
     rebuilt.guest_mut().repeat_like(&found);
     rebuilt.guest_mut().current_digest();
     let report = Report {

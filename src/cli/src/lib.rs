@@ -9,7 +9,6 @@ mod backup;
 mod boot;
 mod check;
 mod check_config;
-mod compat;
 mod config;
 mod console;
 mod db;
@@ -61,8 +60,6 @@ use quorate_manage::install::{SETTINGS, check_restored, has_no_machine, of_machi
 use quorate_manage::moving::on_witness;
 use quorate_root::tap;
 
-pub use compat::install;
-#[doc(inline)]
 pub use quorate_host::failure::{Exit, Failure};
 
 use quorate_guest::settings::{Config, ConfigError, read_node_key};

@@ -95,11 +95,11 @@ pub(super) fn start_for_node() {
 pub(super) fn start_quiet() {
     start(&LogSettings {
         format: LogFormat::Text,
-        level: "warn,quorate::log=error".to_owned(),
+        level: "warn,quorate_protocol::log=error".to_owned(),
     });
 }
 
-/// A filter may name a module by its public path, such as `quorate::peers`. An event has the path in its crate.
+/// A filter may name a module by its public path, such as `quorate_node::peers`. An event has the path in its crate.
 fn with_crates(filter: &str) -> String {
     let directives = filter.split(',').flat_map(|directive| {
         let Some(path) = directive.strip_prefix("quorate::") else {
@@ -128,7 +128,9 @@ mod tests {
 
     #[test]
     fn a_filter_names_modules_by_their_public_paths() {
-        let filter = EnvFilter::new(with_crates("warn,quorate::peers=debug,quorate::store::postgres=error"));
+        let filter = EnvFilter::new(with_crates(
+            "warn,quorate_node::peers=debug,quorate_store::postgres=error",
+        ));
         tracing::subscriber::with_default(tracing_subscriber::registry().with(filter), || {
             assert!(enabled!(target: "quorate_node::peers::link", Level::DEBUG));
             assert!(!enabled!(target: "quorate_node::node", Level::INFO));

@@ -267,7 +267,7 @@ fn past(config: &Config, ram_bytes: u64, disk_bytes: u64) -> Result<(), Failure>
     let cluster = &config.cluster;
     let files = GuestFiles::checked(&Checks::new(config, false), cluster, &config.state_dir)?;
     let source = Source::of(config, &cluster.store.url(), TIMEOUT)?;
-    let ram_bytes = ram_bytes.max(files.whole_definition(cluster, &source.first()?).ram_bytes);
+    let ram_bytes = ram_bytes.max(files.definition(cluster, &source.first()?).ram_bytes);
     let disk = statvfs(&config.state_dir).map_or(0, |disk| disk.blocks_available() * disk.fragment_size());
     check_room("memory", ram_bytes, free_bytes().unwrap_or(u64::MAX))?;
     check_room("disk space", disk_bytes, disk)?;

@@ -314,7 +314,6 @@ impl Debian {
     ///
     /// # Errors
     /// It does not boot.
-    #[doc(hidden)]
     pub fn solo_as_released(&self, second_disk: &Path, cpus: u8, hardware: u8) -> Result<Solo, DebianError> {
         self.solo_with(second_disk, |guest| {
             if cpus > 1 {
@@ -329,7 +328,6 @@ impl Debian {
     ///
     /// # Errors
     /// It does not boot.
-    #[doc(hidden)]
     pub fn solo_with(
         &self,
         second_disk: &Path,

@@ -17,7 +17,6 @@ use crate::strict::compare::CompareError;
 
 impl ConfigError {
     /// Why a service cannot read its settings. systemd starts it again if only the name server may be late.
-    #[doc(hidden)]
     pub fn of_service(self) -> Failure {
         match self.is_unresolved() {
             true => Failure::new(

@@ -5,7 +5,6 @@
 
 pub mod backup;
 pub mod checkpoint;
-mod compat;
 pub mod convert;
 pub mod copy;
 pub mod explain;
@@ -15,10 +14,7 @@ pub mod import;
 pub mod moving;
 pub mod recovery;
 pub mod replay;
-#[doc(hidden)]
 pub mod settings;
 #[cfg_attr(not(test), deny(clippy::disallowed_types, clippy::disallowed_methods))]
 pub mod state;
 pub mod strict;
-
-pub use compat::config;

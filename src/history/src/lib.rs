@@ -9,7 +9,6 @@
 //!
 //! None of this needs a quorum: any two copies merge, in any order. All times are milliseconds.
 
-#![doc(hidden)]
 #![allow(missing_docs)] // only our own crates use it
 
 mod event;

@@ -21,7 +21,7 @@ const FORMER: &str = "0.1.0";
 static REPLACES_FORMER: AtomicBool = AtomicBool::new(false);
 
 /// The released versions that compute what this program does, and have its formats. It runs their machines on a host that lacks them.
-const COMPATIBLE: [&str; 3] = ["0.2.0", "0.3.0", "0.4.0"];
+const COMPATIBLE: [&str; 4] = ["0.2.0", "0.3.0", "0.4.0", "0.5.0"];
 
 /// Why a version cannot be started.
 #[derive(Debug, thiserror::Error)]
@@ -61,21 +61,18 @@ pub fn is_former(version: &Version) -> bool {
 }
 
 /// Whether `name`, which may end in `+BUILD`, is that of a release before 0.3.0, which brought ports and payloads.
-#[doc(hidden)]
 #[must_use]
 pub fn is_before_0_3(name: &str) -> bool {
     [FORMER, "0.2.0"].contains(&name.split_once('+').map_or(name, |(version, _)| version))
 }
 
 /// The same for release 0.4.0.
-#[doc(hidden)]
 #[must_use]
 pub fn is_before_0_4(name: &str) -> bool {
     is_before_0_3(name) || name.starts_with("0.3.")
 }
 
 /// The same for release 0.5.0.
-#[doc(hidden)]
 #[must_use]
 pub fn is_before_0_5(name: &str) -> bool {
     is_before_0_4(name) || name.starts_with("0.4.")

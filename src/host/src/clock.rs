@@ -22,7 +22,6 @@ fn read(clock: ClockId) -> u64 {
 }
 
 /// Whether a service keeps this host's clock right. `None`: this process may not ask.
-#[doc(hidden)]
 #[must_use]
 #[allow(unsafe_code)]
 pub fn is_synchronized() -> Option<bool> {

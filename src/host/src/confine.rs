@@ -97,7 +97,6 @@ pub fn to_what_is_open() -> Result<(), ConfineError> {
 ///
 /// # Errors
 /// See [`to_what_is_open`].
-#[doc(hidden)]
 pub fn as_executor() -> Result<(), ConfineError> {
     let (mut rules, thread) = (rules(FOR_EXECUTOR)?, libc::CLONE_THREAD as u64);
     let is = |argument: u8, value: u64| condition(argument, SeccompCmpOp::Eq, value);

@@ -104,13 +104,11 @@ impl Failure {
     }
 
     /// Something that a command has refused.
-    #[doc(hidden)]
     pub fn unchanged(exit: Exit, why: impl fmt::Display, fix: impl Into<String>) -> Failure {
         Failure::new(exit, format!("{UNCHANGED}{why}"), fix)
     }
 
     /// The same failure in a command that has `done` something before.
-    #[doc(hidden)]
     pub fn after(self, done: &str) -> Failure {
         let what = format!("{done}: {}", self.what.trim_start_matches(UNCHANGED));
         Failure { what, ..self }
@@ -124,7 +122,6 @@ impl Failure {
     }
 
     /// The same for a file that root may read and write.
-    #[doc(hidden)]
     pub fn of_file(error: &io::Error, what: impl Into<String>) -> Failure {
         let fix = match error.kind() {
             io::ErrorKind::PermissionDenied => "run it as root",

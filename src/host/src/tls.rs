@@ -46,14 +46,12 @@ fn has_aes() -> bool {
 }
 
 /// Whether this process must not call graviola.
-#[doc(hidden)]
 #[must_use]
 pub fn is_portable() -> bool {
     !processor_fits() || std::env::var_os(VARIABLE).is_some_and(|value| value == "portable")
 }
 
 /// The cryptography for a client. A server begins with [`server`].
-#[doc(hidden)]
 #[must_use]
 pub fn provider() -> Arc<CryptoProvider> {
     static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
@@ -66,7 +64,6 @@ pub fn provider() -> Arc<CryptoProvider> {
 }
 
 /// The settings that `build` makes, for a server that chooses a cipher which is fast on both sides.
-#[doc(hidden)]
 pub fn server<E>(
     build: impl FnOnce(ConfigBuilder<ServerConfig, WantsVersions>) -> Result<ServerConfig, E>,
 ) -> Result<ServerConfig, E> {

@@ -2,7 +2,6 @@
 //!
 //! This library parses no command line, and prints nothing. It returns its results, and tells a [`report::Reporter`] of the steps.
 
-#![doc(hidden)]
 #![allow(missing_docs)] // only our own crates use it
 #![deny(clippy::print_stdout, clippy::print_stderr)]
 

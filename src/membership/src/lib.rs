@@ -6,7 +6,6 @@
 //!   disk, own etcd, other members --> Look --> Controller::decide --> Step --> disk, own etcd, the store
 //! ```
 
-#![doc(hidden)] // only our own crates use it
 #![forbid(unsafe_code)]
 
 pub mod backlog;

@@ -27,7 +27,6 @@ impl Roster {
     }
 
     /// Whether this `host` has lost its node since the `known` roster. Its successor may have the same name and address.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_removed(&self, host: &Host, known: &Roster) -> bool {
         let removals = |roster: &Roster| roster.removed.iter().filter(|it| *it == host).count();

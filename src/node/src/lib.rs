@@ -7,7 +7,6 @@ extern crate self as quorate_node;
 pub mod admin;
 mod failures;
 pub mod lan;
-#[doc(hidden)]
 pub mod load;
 pub mod metrics;
 pub mod node;

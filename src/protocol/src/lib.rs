@@ -4,9 +4,7 @@
 
 #![forbid(unsafe_code)]
 
-#[doc(hidden)]
 pub mod drill;
 pub mod log;
-#[doc(hidden)]
 pub mod reach;
 pub mod replica;

@@ -2,7 +2,6 @@
 //!
 //! It is a process of its own because it must outlive node and member, and because `sendmail` needs privileges that they must not gain.
 
-#![doc(hidden)]
 #![allow(missing_docs)] // only our own crates use it
 
 pub mod delivery;

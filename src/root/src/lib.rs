@@ -2,7 +2,6 @@
 //!
 //! They get their settings from [`Config::for_root`](quorate_guest::settings::Config::for_root). What the node says can only narrow those.
 
-#![doc(hidden)]
 #![allow(missing_docs)] // only our own crates use it
 
 pub mod bridged;

@@ -159,7 +159,6 @@ impl AnyLog {
     }
 
     /// Lets a database read the checkpoints whose blocks only the `holders` have.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_holders(mut self, holders: Option<Holders>) -> AnyLog {
         if let (AnyLog::Postgres(log), Some(holders)) = (&mut self, holders) {
@@ -173,7 +172,6 @@ impl AnyLog {
     ///
     /// # Errors
     /// Too few hosts have it after this handle's time limit.
-    #[doc(hidden)]
     pub async fn confirm_copies(
         &self,
         (header, readable): (&Header, &ReadableState),

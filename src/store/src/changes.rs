@@ -53,7 +53,6 @@ pub trait Changes: Store {
     /// Those of these contents that are there, in any order.
     fn contents(&self, hashes: Vec<[u8; 32]>) -> impl Future<Output = Result<Vec<Content>, LogError>> + Send;
     /// The same for blocks of the checkpoint at `index`. A node's copy finds these much faster.
-    #[doc(hidden)]
     fn contents_at(
         &self,
         _index: Index,
@@ -62,7 +61,6 @@ pub trait Changes: Store {
         self.contents(Vec::from_iter(hashes(&places)))
     }
     /// The same, but a host that does not answer counts as one that has none of them.
-    #[doc(hidden)]
     fn available_at(
         &self,
         index: Index,

@@ -89,7 +89,6 @@ pub fn space_of(number: i64) -> Option<Space> {
 }
 
 /// From which checkpoint a node on this host can reach the end of the log.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AtHand {
     /// From any that the store lists.
@@ -110,12 +109,10 @@ pub trait Store: Send + Sync + 'static {
     /// counts, and an earlier one, from a node that was stopped for a while, must not remove a later one that may.
     fn begin(&self, header: &Header, base: Option<Index>) -> impl Future<Output = Result<bool, LogError>> + Send;
     /// Whether only the nodes have the blocks of the checkpoint at `index`, so that the next one with blocks must bring all of them.
-    #[doc(hidden)]
     fn lacks_blocks(&self, _index: Index) -> impl Future<Output = Result<bool, LogError>> + Send {
         async { Ok(false) }
     }
     /// See [`AtHand`].
-    #[doc(hidden)]
     fn at_hand(&self) -> impl Future<Output = Result<AtHand, LogError>> + Send {
         async { Ok(AtHand::Newest) }
     }
@@ -216,13 +213,11 @@ pub struct ReadableState {
 }
 
 /// A checkpoint's description, as it was before it was compressed.
-#[doc(hidden)]
 pub fn description(header: &Header) -> Result<Vec<u8>, String> {
     unpack(&header.description)
 }
 
 /// The same of a description without its header.
-#[doc(hidden)]
 pub fn unpack(packed: &[u8]) -> Result<Vec<u8>, String> {
     let broken = |error: io::Error| format!("its description: {error}");
     let decoder = zstd::Decoder::new(packed).map_err(broken)?;
@@ -236,7 +231,6 @@ pub fn unpack(packed: &[u8]) -> Result<Vec<u8>, String> {
 }
 
 /// What a block holds, checked; `None`: zeroes.
-#[doc(hidden)]
 pub fn contents(block: &StoredBlock) -> Result<Option<[u8; BLOCK_BYTES]>, String> {
     if block.place.hash == [0; 32] {
         return Ok(None);

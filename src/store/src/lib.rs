@@ -7,29 +7,23 @@
 mod any;
 mod changes;
 mod check;
-#[doc(hidden)]
 pub mod checked;
 pub mod checkpoints;
 mod column;
-#[doc(hidden)]
 pub mod copies;
 mod damage;
 pub mod etcd;
 mod finding;
 mod gathering;
 pub mod heartbeats;
-#[doc(hidden)]
 pub mod keys;
 pub mod member;
 pub mod memory;
-#[doc(hidden)]
 pub mod notes;
-#[doc(hidden)]
 pub mod old;
 mod page;
 mod payloads;
 pub mod postgres;
-#[doc(hidden)]
 pub mod recorders;
 pub mod removal;
 mod restore;
@@ -38,17 +32,13 @@ mod rpc;
 pub mod schema;
 pub mod sqlite;
 mod survey;
-#[doc(hidden)]
 pub mod transfer;
-#[doc(hidden)]
 pub mod watch;
 
-#[doc(hidden)]
 pub use any::migrate_tables;
 pub use any::{AnyLog, TIMEOUT, hosts, migrate, open, remove};
 pub use changes::{ChangeKey, ChangedBlocks, Changes};
 pub use check::{CheckReport, Damage, check, check_log};
-#[doc(hidden)]
 pub use checkpoints::AtHand;
 pub use checkpoints::{
     AGREED, Content, Frame, Header, Place, ReadableState, STORING, Serial, Store, StoredBlock, WHOLE, space_number,
@@ -59,7 +49,6 @@ pub use etcd::Etcd;
 pub use finding::{Finding, Verdict};
 pub use memory::Memory;
 pub use page::Page;
-#[doc(hidden)]
 pub use payloads::OwnPayloads;
 pub use postgres::Postgres;
 pub use removal::Removal;
@@ -68,19 +57,16 @@ pub use retention::Retention;
 pub use schema::{Migrated, SCHEMA_VERSION};
 pub use sqlite::Sqlite;
 pub use survey::survey;
-#[doc(hidden)]
 pub use survey::survey_without_hosts;
 
 use quorate_protocol::log::LogError;
 use quorate_protocol::log::rows::{before_hole, check_size, no_genesis};
 
 // Names of release 0.1.0.
-#[doc(hidden)]
 pub use TIMEOUT as PATIENCE;
 
 /// Terms in an era: a loss of entries that an operator accepts begins the next one. Several takeovers a second would not use them up in ten
 /// years.
-#[doc(hidden)]
 pub const ERA_TERMS: u64 = 1_000_000_000;
 
 /// What to do if the database does not contain the requested machine.

@@ -17,7 +17,6 @@
 mod certificate;
 mod changes;
 mod checkpoint;
-#[doc(hidden)]
 pub mod connection;
 #[cfg(test)]
 mod dialect;
@@ -35,13 +34,10 @@ mod pool;
 mod removal;
 mod restore;
 mod session;
-#[doc(hidden)]
 pub mod settings;
 mod survey;
 mod tls;
-#[doc(hidden)]
 pub mod url;
-#[doc(hidden)]
 pub mod wire;
 
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -438,7 +434,6 @@ async fn find_machine(connection: &Connection, until: Instant, name: &str, missi
 
 /// Run a CREATE ... IF NOT EXISTS, within `limit`. PostgreSQL answers a race between two of them with a conflict in its own
 /// catalogue.
-#[doc(hidden)]
 pub async fn create(connection: &Connection, limit: Duration, statement: &'static str) -> Result<(), LogError> {
     for _ in 0..RACES_MAX {
         if let Answer::Done(_) = connection.run(Instant::now() + limit, statement, &[]).await? {
@@ -451,7 +446,6 @@ pub async fn create(connection: &Connection, limit: Duration, statement: &'stati
 }
 
 /// A column of a row.
-#[doc(hidden)]
 pub fn value<'a, T: tokio_postgres::types::FromSql<'a>>(
     row: &'a tokio_postgres::Row,
     at: usize,

@@ -13,14 +13,12 @@ pub trait Restore: Log {
     /// Removes all checkpoints, and all entries but the first, page by page. Contents stay: the next checkpoint has most of them.
     fn clear(&self) -> impl Future<Output = Result<(), LogError>> + Send;
     /// The same, but it removes nothing more once the lease has a later `term`: another command may be filling the log by then.
-    #[doc(hidden)]
     fn clear_in(&self, term: Term) -> impl Future<Output = Result<(), LogError>> + Send {
         unless_later(self.watch(), term, self.clear())
     }
     /// Removes the contents from a cleared log, too.
     fn clear_contents(&self) -> impl Future<Output = Result<(), LogError>> + Send;
     /// The same until the lease has a later `term`.
-    #[doc(hidden)]
     fn clear_contents_in(&self, term: Term) -> impl Future<Output = Result<(), LogError>> + Send {
         unless_later(self.watch(), term, self.clear_contents())
     }

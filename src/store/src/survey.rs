@@ -38,7 +38,6 @@ pub async fn survey(url: &str, machine: &str, time_limit: Duration) -> Result<Ve
 ///
 /// # Errors
 /// See [`survey`].
-#[doc(hidden)]
 pub async fn survey_without_hosts(url: &str, machine: &str, time_limit: Duration) -> Result<Vec<Finding>, LogError> {
     let mut findings = match url.split_once(':') {
         Some(("postgresql" | "postgres", _)) => postgres::survey(url, time_limit).await?,

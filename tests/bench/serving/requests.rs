@@ -7,8 +7,8 @@ use std::os::fd::AsFd;
 use std::time::{Duration, Instant};
 
 use nix::poll::{PollFd, PollFlags, poll};
-use quorate::demo::topology::inside;
-use quorate::demo::topology::switch::FLOATING;
+use quorate_demo::topology::inside;
+use quorate_demo::topology::switch::FLOATING;
 
 use super::MANY;
 use super::sides::{Guests, Side};

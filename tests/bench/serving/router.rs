@@ -4,7 +4,7 @@ use std::net::UdpSocket;
 use std::time::{Duration, Instant};
 
 use harness::shell::sh;
-use quorate::demo::topology::inside;
+use quorate_demo::topology::inside;
 
 use super::{Running, Served};
 use crate::services::GUEST;

@@ -9,10 +9,10 @@ use std::time::{Duration, Instant};
 use harness::lab::guests::built_with;
 use harness::lab::{Lab, Setup, StoreKind, TIMEOUT, debian_on};
 use harness::shell::sh;
-use quorate::demo::debian::Boot;
-use quorate::demo::ssh;
-use quorate::demo::topology::switch::{self, Attachment, BRIDGE, CLIENT_NIC, FLOATING};
-use quorate::demo::topology::{inside, isolate, node, spawn};
+use quorate_demo::debian::Boot;
+use quorate_demo::ssh;
+use quorate_demo::topology::switch::{self, Attachment, BRIDGE, CLIENT_NIC, FLOATING};
+use quorate_demo::topology::{inside, isolate, node, spawn};
 use tempfile::TempDir;
 
 use super::Served;

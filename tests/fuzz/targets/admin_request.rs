@@ -1,7 +1,7 @@
 //! A line at the admin socket: a request or an error.
 #![no_main]
 
-use quorate::admin::Request;
+use quorate_node::admin::Request;
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| {
     if let Ok(request) = serde_json::from_slice::<Request>(data) {

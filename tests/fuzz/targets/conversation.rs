@@ -1,4 +1,4 @@
 //! A whole conversation with members of the cluster who lie, properly signed: a node goes on, whatever they say.
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| quorate::replica::test::fuzz_conversation(data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| quorate_protocol::replica::test::fuzz_conversation(data));

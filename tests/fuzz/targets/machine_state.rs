@@ -10,6 +10,8 @@ libfuzzer_sys::fuzz_target!(|data: Vec<u8>| {
         ram_bytes: 0,
         macs: vec![[2, 0, 0, 0, 0, 1]],
         disks: Vec::new(),
+        cd: None,
+        version_3: None,
         added: vec![],
         seed: [0; 32],
         start: AgreedTime(0),

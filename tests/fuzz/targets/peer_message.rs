@@ -1,7 +1,7 @@
 //! What an authenticated peer sends: a message or an error.
 #![no_main]
 
-use quorate::replica::PeerMessage;
+use quorate_protocol::replica::PeerMessage;
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| {
     if let Ok(message) = postcard::from_bytes::<PeerMessage>(data) {

@@ -2,8 +2,8 @@
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|text: &str| {
-    use quorate::store::postgres::url;
-    let _ = (quorate::config::spelling::mebibytes(text), url::shown(text)); // an error is an answer
+    use quorate_store::postgres::url;
+    let _ = (quorate_guest::settings::spelling::mebibytes(text), url::shown(text)); // an error is an answer
     if let Ok(clean) = url::canonical(text) {
         assert_eq!(url::canonical(&clean), Ok(clean));
     }

@@ -2,6 +2,6 @@
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|text: &str| {
-    let _ = quorate::config::cloud_init::check_user_data(text); // an error is an answer
-    let _ = quorate::config::cloud_init::check_user_data(&format!("#cloud-config\n{text}"));
+    let _ = quorate_guest::settings::cloud_init::check_user_data(text); // an error is an answer
+    let _ = quorate_guest::settings::cloud_init::check_user_data(&format!("#cloud-config\n{text}"));
 });

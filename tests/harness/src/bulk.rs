@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use quorate::demo::client::connect;
+use quorate_demo::client::connect;
 
 /// What a transfer went through.
 #[derive(Debug, Clone, Copy)]

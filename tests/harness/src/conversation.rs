@@ -9,8 +9,8 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use crate::cable::Cable;
-use quorate::guest::{Effect, Guest, Outcome};
-use quorate::log::{AgreedTime, Button, Entry, Grant, Input, InputId, NodeId, Payload, Term};
+use quorate_guest::state::{Effect, Guest, Outcome};
+use quorate_protocol::log::{AgreedTime, Button, Entry, Grant, Input, InputId, NodeId, Payload, Term};
 use smoltcp::iface::{Config, Interface, SocketSet};
 use smoltcp::phy::Medium;
 use smoltcp::socket::tcp;

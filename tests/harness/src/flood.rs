@@ -2,7 +2,7 @@
 
 use std::process::{Child, Command};
 
-use quorate::demo::topology;
+use quorate_demo::topology;
 
 /// Python has packet sockets, the standard library here has none. The port is closed in the guest, so that the flood takes none
 /// of its few sockets.

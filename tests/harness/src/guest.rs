@@ -4,11 +4,11 @@ use std::net::Ipv4Addr;
 use std::process::Command;
 
 use machine::Definition;
-use quorate::checkpoint::store_draft;
-use quorate::checkpoint::{Draft, Record};
-use quorate::guest::{Effect, Guest, NetworkConfig};
-use quorate::log::{AgreedTime, Appended, Entry, Grant, Index, Input, InputId, Log, NodeId, Payload, Term};
-use quorate::store::{AGREED, AnyLog, Store};
+use quorate_guest::checkpoint::store_draft;
+use quorate_guest::checkpoint::{Draft, Record};
+use quorate_guest::state::{Effect, Guest, NetworkConfig};
+use quorate_protocol::log::{AgreedTime, Appended, Entry, Grant, Index, Input, InputId, Log, NodeId, Payload, Term};
+use quorate_store::{AGREED, AnyLog, Store};
 
 pub const EXTERNAL: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 10);
 pub const CLIENT: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 7);
@@ -32,6 +32,8 @@ pub fn definition() -> Option<Definition> {
         ram_bytes: 0,
         macs: vec![MAC],
         disks: vec![],
+        cd: None,
+        version_3: None,
         added: vec![],
         seed: [0; 32],
         start: machine::AgreedTime(1_000_000_000),

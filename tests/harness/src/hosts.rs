@@ -7,11 +7,11 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use nix::sched::{CloneFlags, setns, unshare};
-use quorate::admin::Status;
-use quorate::demo::client::{Conversation, Pace};
-use quorate::demo::topology::isolate;
-use quorate::replica::Readiness;
-use quorate::store::etcd::status::spare;
+use quorate_demo::client::{Conversation, Pace};
+use quorate_demo::topology::isolate;
+use quorate_node::admin::Status;
+use quorate_protocol::replica::Readiness;
+use quorate_store::etcd::status::spare;
 
 use crate::network::{self, ANYCAST, FLOATING, HOSTS, Layout, OF_PROVIDER, PREFIX};
 use crate::postgres::{Options, Postgres};

@@ -5,13 +5,13 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use quorate::admin::Process;
-use quorate::config::PC_HARDWARE;
-use quorate::demo::client::{Conversation, Pace, connect, get};
-use quorate::demo::cluster::{BUILT_IN, Cluster, Spec};
-use quorate::demo::topology::switch::{self, Attachment, FLOATING};
-use quorate::demo::topology::{self, EXTERNAL, PEERS, Topology, isolate, node, output};
-use quorate::replica::Readiness;
+use quorate_demo::client::{Conversation, Pace, connect, get};
+use quorate_demo::cluster::{BUILT_IN, Cluster, Spec};
+use quorate_demo::topology::switch::{self, Attachment, FLOATING};
+use quorate_demo::topology::{self, EXTERNAL, PEERS, Topology, isolate, node, output};
+use quorate_guest::settings::PC_HARDWARE;
+use quorate_node::admin::Process;
+use quorate_protocol::replica::Readiness;
 
 use crate::gateway::Gateway;
 use crate::patroni::Patroni;
@@ -243,8 +243,8 @@ impl Lab {
     }
 
     pub fn wish_checkpoint(&self) {
-        let node = quorate::admin::Client::connect(&self.cluster.admin_socket(self.cluster.running()[0]));
-        let _ = node.and_then(quorate::admin::Client::wish_checkpoint); // a release refuses, and takes one every ten seconds
+        let node = quorate_node::admin::Client::connect(&self.cluster.admin_socket(self.cluster.running()[0]));
+        let _ = node.and_then(quorate_node::admin::Client::wish_checkpoint); // a release refuses, and takes one every ten seconds
     }
 
     /// Asks for a checkpoint of a later entry than the present one, and waits until the nodes have agreed on it.

@@ -6,10 +6,10 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use nix::unistd::Pid;
-use quorate::config::create_key_file;
-use quorate::store::etcd::status::{self, MemberStatus};
-use quorate::store::etcd::url::Url;
-use quorate::store::member::{self, Settings};
+use quorate_guest::settings::create_key_file;
+use quorate_store::etcd::status::{self, MemberStatus};
+use quorate_store::etcd::url::Url;
+use quorate_store::member::{self, Settings};
 use tokio::sync::oneshot;
 
 use crate::{age, skip};

@@ -247,7 +247,7 @@ pub fn set_silent(layout: Layout, host: &str, silent: bool) {
 
 /// The columns of `/proc/net/dev` for each interface of a namespace.
 pub fn interface_counters(namespace: &str) -> BTreeMap<String, Vec<u64>> {
-    let table = quorate::demo::topology::inside(namespace, || std::fs::read_to_string("/proc/thread-self/net/dev"));
+    let table = quorate_demo::topology::inside(namespace, || std::fs::read_to_string("/proc/thread-self/net/dev"));
     let columns = |numbers: &str| numbers.split_whitespace().map(|it| it.parse().unwrap()).collect();
     let table = table.unwrap();
     let rows = table.lines().filter_map(|line| line.split_once(':'));

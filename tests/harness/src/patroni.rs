@@ -17,10 +17,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use quorate::demo::topology::{self, PEERS, Topology};
+use quorate_demo::topology::{self, PEERS, Topology};
 use tempfile::TempDir;
 
-use quorate::demo::postgres::find_programs;
+use quorate_demo::postgres::find_programs;
 
 use super::postgres::{give, signal};
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::hosts::Lab;
 use crate::lab::debian_on;
 use crate::shell::sh;
-use quorate::demo::debian::{Boot, First};
+use quorate_demo::debian::{Boot, First};
 
 pub const BOOT_TIMEOUT: Duration = Duration::from_secs(600);
 

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use quorate::demo::postgres::find_programs;
+use quorate_demo::postgres::find_programs;
 use tempfile::TempDir;
 
 use super::certificates::Certificates;

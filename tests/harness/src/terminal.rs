@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use quorate::admin::Client;
+use quorate_node::admin::Client;
 
 use crate::lab::{Lab, TIMEOUT};
 

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use quorate::demo::topology::inside;
-use quorate::demo::{s3, ssh};
+use quorate_demo::topology::inside;
+use quorate_demo::{s3, ssh};
 
 use crate::lab::{Lab, debian};
 

@@ -5,7 +5,7 @@ use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::time::Instant;
 
-use quorate::demo::viewer::{self, TIMEOUT};
+use quorate_demo::viewer::{self, TIMEOUT};
 
 /// A connection to a seat. It has the fields `title`, `width` and `pixels` of the client.
 pub struct Viewer(viewer::Viewer);

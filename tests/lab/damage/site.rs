@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use harness::hosts::Lab;
 use harness::network::{HOSTS, Layout};
-use quorate::copy::Directory;
+use quorate_guest::copy::Directory;
 
 use crate::ledger::{IMAGE_BYTES, Ledger, PAGE_BYTES, serves};
 

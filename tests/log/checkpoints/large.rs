@@ -1,7 +1,7 @@
 //! What is too large for one statement is stored, read and removed in parts, and nobody notices.
 
-use quorate::log::Index;
-use quorate::store::{AGREED, Frame, Header, ReadableState, Removal, Serial, Store, WHOLE};
+use quorate_protocol::log::Index;
+use quorate_store::{AGREED, Frame, Header, ReadableState, Removal, Serial, Store, WHOLE};
 
 use super::{header, put, read, remove, store_agreed};
 use crate::suite;

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use quorate::log::Index;
-use quorate::store::{AGREED, AnyLog, Removal, Store};
+use quorate_protocol::log::Index;
+use quorate_store::{AGREED, AnyLog, Removal, Store};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use quorate::log::Index;
-use quorate::store::{AGREED, AnyLog, Store, WHOLE};
+use quorate_protocol::log::Index;
+use quorate_store::{AGREED, AnyLog, Store, WHOLE};
 
 use super::{header, put, read};
 use crate::suite;

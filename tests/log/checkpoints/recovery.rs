@@ -1,7 +1,7 @@
 //! What a store must do for nodes that have a copy of their own.
 
-use quorate::log::{Appended, Index, Log, NodeId, Term};
-use quorate::store::{Changes, Restore, Store};
+use quorate_protocol::log::{Appended, Index, Log, NodeId, Term};
+use quorate_store::{Changes, Restore, Store};
 
 use super::{agreed, data_of, hash_of, header, place_of, put, read, store_agreed};
 use crate::suite::{self, LEASE, names, row};

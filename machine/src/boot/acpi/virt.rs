@@ -241,9 +241,9 @@ fn bus(registers: Region, memory: Region, ports: Region) -> Vec<u8> {
 mod test {
     use super::super::test::place;
     use super::*;
+    use crate::Definition;
     use crate::Transport::{Mmio, Pci};
     use crate::board::Board;
-    use crate::whole::Definition;
     use crate::{AgreedTime, BoardOptions, Boot};
     use std::process::Command;
 

@@ -124,13 +124,11 @@ pub trait VirtioDevice: Send {
     }
 
     /// As in [`crate::devices::Device::room_for`], for a driver that has accepted these `features`.
-    #[doc(hidden)]
     fn room_for(&self, frames: Offered<'_, '_>, _features: u64) -> usize {
         frames.count()
     }
 
     /// As in [`crate::devices::Device::losses`].
-    #[doc(hidden)]
     fn losses(&self) -> Losses {
         Losses::default()
     }

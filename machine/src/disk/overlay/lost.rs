@@ -55,7 +55,6 @@ impl Overlay {
     }
 
     /// The blocks that have a lost sector. If the disk has ever had one, this reads all written blocks.
-    #[doc(hidden)]
     pub fn lost_blocks(&self) -> impl Iterator<Item = u32> {
         self.lost.into_iter().flat_map(|pattern| {
             let has_lost = move |contents: Contents<'_>| contents.bytes().chunks(SECTOR).any(|it| is_lost(it, pattern));

@@ -42,7 +42,6 @@ impl FrozenDisks {
 
 impl Machine {
     /// Call this before [`Machine::freeze_memory`].
-    #[doc(hidden)]
     pub fn freeze_disks(&mut self, mark: Option<&Mark>) -> FrozenDisks {
         let rebuilds = mark.map_or(0, |mark| mark.rebuilds);
         if rebuilds != self.rebuilds.count {
@@ -69,7 +68,6 @@ impl Machine {
     ///
     /// # Panics
     /// An earlier view still exists.
-    #[doc(hidden)]
     pub fn freeze_memory(&mut self, mark: Option<&Mark>) -> FrozenMemory {
         self.begin_updates(Part::ALL);
         let mark = mark.filter(|mark| mark.rebuilds == self.rebuilds.count);

@@ -46,6 +46,8 @@ fn debian() -> Option<Definition> {
         ram_bytes: 0,
         macs: vec![[2, 0, 0, 0, 0, 1]],
         disks: vec![Disk::from_bytes(vec![0x5a; DISK_BYTES], false)],
+        cd: None,
+        version_3: None,
         added: vec![],
         seed: [9; 32],
         start: AgreedTime(1_700_000_000_000_000_000),

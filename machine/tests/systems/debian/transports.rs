@@ -87,7 +87,7 @@ fn linux_finds_what_is_added(mut definition: Definition, [mut machine, mut copy]
     definition.macs.push([2, 0, 0, 0, 0, 2]);
     definition.added = vec![Added::Card, Added::Disk];
     for machine in [&mut machine, &mut copy] {
-        machine.change(&definition.macs, &definition.disks).unwrap();
+        machine.change(&definition.macs, &definition.disks, None).unwrap();
     }
     let line = "echo 1 > /sys/bus/pci/rescan; cd /sys/bus/platform; for d in devices/*virtio*; do echo ${d#*/} > drivers_probe; done; \
                 echo sectors=$(cat /sys/block/vda/size); head -c 4 /dev/vdb | od -An -tx1; tail -c 2 /dev/vda | od -An -tx1; \

@@ -31,6 +31,8 @@ fn definition(firmware: &str, is_cdrom: bool) -> Option<Definition> {
         boot: Boot::Firmware(std::fs::read(firmware).unwrap()),
         ram_bytes: 512 << 20,
         macs: vec![],
+        cd: None,
+        version_3: None,
         added: vec![],
         seed: [9; 32],
         start: AgreedTime(1_830_000_000_000_000_000),
@@ -70,8 +72,8 @@ fn firmware_boots_from_the_built_in_cd_drive() {
         let Some(mut definition) = definition(firmware, true) else {
             return;
         };
-        definition.board = Version3::default().board();
-        definition.disks[1] = definition.disks[1].clone().into_cd();
+        definition.version_3 = Some(Version3::default());
+        definition.cd = definition.disks.pop();
         definition.options.pc = Some(Pc { ahci, ..Pc::default() });
         definition.options.boot_order[0] = Some(Version3::CD_DRIVE);
         let text = play(&definition, &[(LOADED, typed(""))], None, CUT).0;
@@ -87,7 +89,7 @@ fn uefi_starts_with_an_entry_for_the_boot_loader() {
     };
     let mut choices = Version3::default();
     choices.boot_loader = Some(r"\EFI\BOOT\BOOTX64.EFI".into());
-    (definition.board, definition.options.boot_order) = (choices.board(), [None; 4]);
+    (definition.version_3, definition.options.boot_order) = (Some(choices), [None; 4]);
     let text = play(&definition, &[(LOADED, typed(""))], None, FIRMWARE_CUT).0;
     assert!(text.contains(r#"starting Boot0000 "\EFI\BOOT\BOOTX64.EFI""#), "{text}");
 }

@@ -28,6 +28,8 @@ fn debian() -> Option<&'static Definition> {
             ram_bytes: 4 << 30, // half of it is above 4 GiB
             macs: vec![[2, 0, 0, 0, 0, 1]],
             disks: vec![Disk::from_bytes(std::fs::read(folder.join("disk.img")).unwrap(), false)],
+            cd: None,
+            version_3: None,
             added: vec![],
             seed: [9; 32],
             start: AgreedTime(1_830_000_000_000_000_000), // later than the packages, or systemd sets another time

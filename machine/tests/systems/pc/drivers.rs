@@ -29,7 +29,7 @@ fn random_accesses_harm_only_the_guest() {
         }
         if seed > 9 {
             definition.options.pc = Some(Pc::default());
-            definition.board = Version3::default().board();
+            definition.version_3 = Some(Version3::default());
         }
         let mut machine = Machine::new(&definition).unwrap();
         for entry in 0..10 {

@@ -57,6 +57,8 @@ fn definition(firmware: &Path, disks: Vec<Disk>) -> Definition {
         ram_bytes: 4 << 30, // half of it is above 4 GiB
         macs: vec![],
         disks,
+        cd: None,
+        version_3: None,
         added: vec![],
         seed: [9; 32],
         start: AgreedTime(1_000),

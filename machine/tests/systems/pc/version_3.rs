@@ -24,11 +24,10 @@ fn play(mut definition: Definition, is_cut: bool) -> (String, Vec<Digest>) {
     let mut machine = Machine::new(&definition).unwrap();
     let (mut text, mut digests) = (String::new(), Vec::new());
     for (cd, inputs) in steps {
-        definition.disks.truncate(1);
-        definition
-            .disks
-            .extend(cd.map(|byte| Disk::from_bytes(vec![byte; 4096], true).into_cd()));
-        machine.change(&definition.macs, &definition.disks).unwrap();
+        definition.cd = cd.map(|byte| Disk::from_bytes(vec![byte; 4096], true));
+        machine
+            .change(&definition.macs, &definition.disks, definition.cd.as_ref())
+            .unwrap();
         if is_cut {
             machine = again(&definition, &mut machine, digests.len() % 2 == 0);
         }
@@ -54,13 +53,13 @@ fn an_older_driver_finds_what_it_needs_on_every_node() {
     definition.options.pc = Some(Pc::default());
     definition.disks = vec![Disk::from_bytes(vec![7; 2 << 20], false)];
     let mut choices = Version3::default();
-    definition.board = choices.board();
+    definition.version_3 = Some(choices.clone());
     let first = play(definition.clone(), false);
     assert_eq!(first.0, FOUND);
     assert_eq!(play(definition.clone(), true), first);
 
     (choices.lacks_rng, choices.rtc_offset_minutes) = (true, 330);
-    definition.board = choices.board();
+    definition.version_3 = Some(choices);
     let expected = FOUND
         .replace("clock 0", "clock 530")
         .replace("random bytes 8", "random bytes 0");

@@ -28,7 +28,9 @@ fn definition(firmware: &str) -> Option<Definition> {
         .into();
     choices.smbios = [Some("Müller"), None, None, Some("S 1"), None, Some("doors")].map(|it| it.map(String::from));
     Some(Definition {
-        board: choices.board(),
+        board: "pc-x86-64".into(),
+        version_3: Some(choices),
+        cd: None,
         disks: vec![empty(3 << 40), IMAGE.clone()?, empty(1 << 20), empty(1 << 20)],
         boot: Boot::Firmware(std::fs::read(firmware).unwrap()),
         ram_bytes: 512 << 20,
@@ -177,7 +179,7 @@ fn linux_finds_its_disks_its_identity_and_each_new_generation() {
         says(&mut machine, command, expected);
     }
     definition.disks[0] = definition.disks[0].clone().with_length(4 << 40);
-    machine.change(&definition.macs, &definition.disks).unwrap();
+    machine.change(&definition.macs, &definition.disks, None).unwrap();
     says(&mut machine, "usleep 200000; cat /sys/block/$D/size", "8589934592");
     check_generations(&definition, machine);
 }

@@ -35,6 +35,8 @@ fn debian() -> Option<Definition> {
         ram_bytes: 256 << 20,
         macs: vec![],
         disks: vec![torture("aarch64")],
+        cd: None,
+        version_3: None,
         added: vec![],
         seed: [9; 32],
         start: AgreedTime(1_700_000_000_000_000_000),

@@ -33,6 +33,8 @@ fn definition(system: &str) -> Option<Definition> {
         ram_bytes: RAM_BYTES,
         macs: vec![[2, 0, 0, 0, 0, 1]],
         disks: vec![Disk::from_bytes(disk, system.starts_with("installer"))],
+        cd: None,
+        version_3: None,
         added: vec![],
         seed: [4; 32],
         start: AgreedTime(1_830_000_000_000_000_000), // later than the packages

@@ -56,6 +56,8 @@ fn computes_at_its_prompt_as_on_qemu() {
         ram_bytes: 0,
         macs: vec![[2, 0, 0, 0, 0, 1]],
         disks: vec![],
+        cd: None,
+        version_3: None,
         added: vec![],
         seed: [0; 32],
         start: AgreedTime(1_000_000_000),

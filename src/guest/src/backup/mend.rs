@@ -31,7 +31,6 @@ impl Backups {
     ///
     /// # Errors
     /// The copy's index cannot be read, or a block cannot be written.
-    #[doc(hidden)]
     pub fn mend(
         &self,
         config: &Config,

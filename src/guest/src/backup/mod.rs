@@ -34,9 +34,7 @@ use quorate_protocol::log::LogError;
 
 use chunks::{CHUNK_BYTES, Chunks};
 pub use manifest::{Item, Manifest};
-#[doc(hidden)]
 pub use mend::Mended;
-#[doc(hidden)]
 pub use renew::RenewError;
 pub use take::{Origin, Taken};
 
@@ -168,7 +166,6 @@ impl Backups {
     ///
     /// # Errors
     /// A file cannot be removed.
-    #[doc(hidden)]
     pub fn drop_incoming(&self) -> Result<(), BackupError> {
         self.chunks.begin()
     }
@@ -177,7 +174,6 @@ impl Backups {
     ///
     /// # Errors
     /// Its file cannot be removed.
-    #[doc(hidden)]
     pub fn withdraw(&self, name: &str) -> Result<(), BackupError> {
         fs::remove_file(self.file(name)).map_err(at(&self.file(name)))
     }

@@ -31,7 +31,7 @@ pub(super) fn check_digest(
 ) -> Result<(), String> {
     let misfit = |error: &dyn ToString| format!("its checkpoint makes no guest with its files: {}", error.to_string());
     let assembly = GuestAssembly::new(
-        &files.whole_definition(cluster, genesis),
+        &files.definition(cluster, genesis),
         &networks(cluster),
         &unpack(description)?,
     );
@@ -71,7 +71,6 @@ impl Backups {
     ///
     /// # Errors
     /// No node could load it.
-    #[doc(hidden)]
     pub fn prove(&self, manifest: &Manifest, cluster: &Cluster, prefix: &str) -> Result<(), BackupError> {
         let ([genesis, first], wrong) = (self.check_votes(manifest)?, |what: String| damaged(&self.path, what));
         let named = |item: &Item| Some((PathBuf::from(item.name.strip_prefix(prefix)?), item.clone()));

@@ -38,7 +38,6 @@ impl Backups {
     ///
     /// # Errors
     /// See [`RenewError`].
-    #[doc(hidden)]
     pub async fn restore_as(
         &self,
         (manifest, original): (&Manifest, &Cluster),
@@ -61,7 +60,7 @@ impl Backups {
         let devices = files.device_config(cluster, present).encode();
         let genesis =
             Entry::begin(cluster.digest(files.hashes()).digest, start, id).outlining(build::version().clone(), devices);
-        let definition = files.whole_definition(cluster, &genesis);
+        let definition = files.definition(cluster, &genesis);
         let stopped_at = guest.time().0.saturating_add_signed(guest.cluster_state().ahead_ns());
         let machine = guest.machine_mut().transplant(&definition).map_err(GuestError::from)?;
         drop(guest);
@@ -98,7 +97,7 @@ impl Backups {
     ) -> Result<Guest, RenewError> {
         let [genesis, first, _] = self.ends(manifest)?;
         files.check(cluster, &genesis)?;
-        let (definition, networks) = (files.whole_definition(cluster, &genesis), networks(cluster));
+        let (definition, networks) = (files.definition(cluster, &genesis), networks(cluster));
         let mut guest = match &manifest.checkpoint {
             None => Guest::new(&definition, &networks, files.saved(), &genesis)?,
             Some(checkpoint) => {

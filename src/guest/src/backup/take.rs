@@ -118,7 +118,6 @@ impl Backups {
 
     /// The same on the host of `config`. The guest's files are checked while they are read, and the checkpoint against its digest.
     /// All but those `of_root` are opened with the node's rights.
-    #[doc(hidden)]
     pub fn take_checked(
         &self,
         origin: &Origin<'_>,

@@ -18,7 +18,6 @@ const SERIAL_BYTES_MAX: usize = 1 << 20;
 const FRAMES_MAX: usize = 64;
 
 /// A block's name in a store.
-#[doc(hidden)]
 #[must_use]
 pub fn place(space: Space, number: u64, hash: [u8; 32]) -> Place {
     Place {
@@ -161,7 +160,6 @@ impl Draft {
     }
 
     /// It lacks its blocks and its digest.
-    #[doc(hidden)]
     pub fn outline(guest: &Guest, base: Option<Index>, record: &mut Record) -> Draft {
         record.shorten();
         Draft {

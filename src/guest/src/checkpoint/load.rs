@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use machine::whole::{AsWhole, Definition};
+use machine::Definition;
 use quorate_protocol::log::{CodecError, Entry, Index, Log, LogError, Version};
 use quorate_protocol::replica::Start;
 use quorate_protocol::replica::cluster_state::ClusterState;
@@ -63,12 +63,11 @@ pub enum LoadError {
 /// The database cannot be read; or there are checkpoints, and none can be loaded.
 pub async fn newest<S: Store + Log>(
     store: &S,
-    definition: &impl AsWhole<Definition>,
+    definition: &Definition,
     networks: &[NetworkConfig],
     until: Option<Index>,
     trust: Option<Trust<'_>>,
 ) -> Result<Option<Loaded>, LoadError> {
-    let definition = &*definition.whole();
     newest_by(store, until, trust, async |index| {
         at(store, definition, networks, index).await
     })
@@ -135,7 +134,6 @@ fn is_of_settings(error: &GuestError, newer: &BTreeMap<Index, LoadError>) -> boo
 }
 
 /// The newest checkpoint that the nodes vouch for.
-#[doc(hidden)]
 pub async fn newest_vouched<S: Store + Log>(store: &S, trust: Trust<'_>) -> Result<Option<Index>, LogError> {
     choose(store, &at_hand(store).await?, Some(trust), &mut BTreeMap::new()).await
 }
@@ -162,11 +160,10 @@ pub async fn version<S: Store + Log>(store: &S, trust: Trust<'_>) -> Result<Opti
 /// See [`LoadError`].
 pub async fn of_any_version<S: Store + Log>(
     store: &S,
-    definition: &impl AsWhole<Definition>,
+    definition: &Definition,
     networks: &[NetworkConfig],
     trust: Trust<'_>,
 ) -> Result<Option<(Loaded, bool)>, LoadError> {
-    let definition = &*definition.whole();
     let Some(index) = newest_vouched(store, trust).await? else {
         return Ok(None);
     };
@@ -211,11 +208,10 @@ async fn choose(
 /// See [`LoadError`].
 pub async fn at<S: Store + Log>(
     store: &S,
-    definition: &impl AsWhole<Definition>,
+    definition: &Definition,
     networks: &[NetworkConfig],
     index: Index,
 ) -> Result<Loaded, LoadError> {
-    let definition = &*definition.whole();
     in_log(store, guest(store, definition, networks, index).await?, index).await
 }
 
@@ -246,12 +242,10 @@ pub async fn cluster_state(store: &impl Store, index: Index) -> Result<ClusterSt
     Guest::cluster_state_in(&description).map_err(|error| LoadError::Guest { index, error })
 }
 
-#[doc(hidden)]
 pub async fn roll(store: &impl Store, index: Index) -> Result<ClusterState, LoadError> {
     cluster_state(store, index).await
 }
 
-#[doc(hidden)]
 pub async fn described(store: &impl Store, index: Index) -> Result<(Header, Vec<u8>), LoadError> {
     let damaged = |what: String| LoadError::Damaged { index, what };
     let header = store.header(index).await?;
@@ -266,11 +260,10 @@ pub async fn described(store: &impl Store, index: Index) -> Result<(Header, Vec<
 /// See [`LoadError`].
 pub async fn guest(
     store: &impl Store,
-    definition: &impl AsWhole<Definition>,
+    definition: &Definition,
     networks: &[NetworkConfig],
     index: Index,
 ) -> Result<Guest, LoadError> {
-    let definition = &*definition.whole();
     let damaged = |what: String| LoadError::Damaged { index, what };
     let begun = Instant::now();
     let begin = |description: &[u8]| GuestAssembly::new(definition, networks, description);

@@ -25,14 +25,12 @@ mod source;
 mod vouch;
 mod write;
 
-#[doc(hidden)]
 pub use built::Built;
 pub use draft::{Draft, Filled, Record, place};
 pub use load::{LoadError, Loaded};
 pub(crate) use quorate_store::copies::index::has_contents;
 pub(crate) use quorate_store::transfer::ZSTD_LEVEL;
 pub use vouch::Trust;
-#[doc(hidden)]
 pub use write::{cannot_follow, confirm_copies};
 pub use write::{is_base_lost, is_lost, retire, store_at_pace, store_draft};
 

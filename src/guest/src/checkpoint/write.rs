@@ -140,7 +140,6 @@ pub async fn is_base_lost(store: &impl Store, draft: &Draft) -> Result<bool, Log
 }
 
 /// Whether the next checkpoint cannot build on `base`. It needs the blocks of that in the store, unless its own stay `on_nodes`.
-#[doc(hidden)]
 pub async fn cannot_follow(store: &impl Store, base: Option<Index>, on_nodes: bool) -> Result<bool, LogError> {
     match base {
         Some(base) if !on_nodes && store.lacks_blocks(base).await? => Ok(true),
@@ -149,7 +148,6 @@ pub async fn cannot_follow(store: &impl Store, base: Option<Index>, on_nodes: bo
 }
 
 /// The same of the newest checkpoint that the log counts as stored.
-#[doc(hidden)]
 pub async fn is_lost(store: &impl Store, base: Option<Index>) -> Result<bool, LogError> {
     let Some(base) = base else { return Ok(false) };
     let agreed = store.agreed().await?;

@@ -1,8 +1,8 @@
 //! Reads a checkpoint of commit 9885944, and checks it against the digest that its nodes agreed on.
 
+use machine::Definition;
 use machine::StateError;
 use machine::state::old::OldAssembly;
-use machine::whole::Definition;
 use quorate_protocol::log::Index;
 use quorate_store::checkpoints::{contents, description};
 use quorate_store::old::{Cursor, Named, OldStore};

@@ -24,9 +24,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use machine::Definition;
 use machine::Machine;
 use machine::state::old::Converted;
-use machine::whole::{AsWhole, Definition};
 use quorate_host::build;
 use quorate_host::clock;
 use quorate_protocol::log::{AgreedTime, Index, LogError};
@@ -212,13 +212,7 @@ impl Old {
     ///
     /// # Errors
     /// See [`ConvertError`].
-    pub async fn prepare(
-        &self,
-        config: &impl AsWhole<Config>,
-        settings: &Path,
-        choices: &Choices,
-    ) -> Result<Prepared, ConvertError> {
-        let config = &*config.whole();
+    pub async fn prepare(&self, config: &Config, settings: &Path, choices: &Choices) -> Result<Prepared, ConvertError> {
         let name = &config.cluster.machine;
         let machine = self.machines.iter().find(|machine| machine.name == *name);
         let machine = machine.ok_or_else(|| LogError::Machine(format!("there is no old machine {name:?}")))?;
@@ -267,10 +261,7 @@ impl Old {
         let start = AgreedTime(clock::wall_ns()).max(tail.last.until);
         let id = uuid::Uuid::new_v4().as_u128();
         let genesis = files.genesis(cluster, build::version().clone(), start, id);
-        let (definition, keys) = (
-            files.whole_definition(cluster, &genesis),
-            new_log::keys(cluster, &genesis)?,
-        );
+        let (definition, keys) = (files.definition(cluster, &genesis), new_log::keys(cluster, &genesis)?);
         // Also where the old program is there: its messages do not tell damage from wrong settings.
         let mut converted = match tail.base.index {
             Index(0) => None,
@@ -316,12 +307,7 @@ impl Old {
     ///
     /// # Errors
     /// See [`ConvertError`]. The machine still has its old log then, and the tables their old version.
-    pub async fn commit(
-        &self,
-        prepared: Prepared,
-        config: &impl AsWhole<Config>,
-    ) -> Result<(Migrated, String), ConvertError> {
-        let config = &*config.whole();
+    pub async fn commit(&self, prepared: Prepared, config: &Config) -> Result<(Migrated, String), ConvertError> {
         let replaced = self.replace(prepared, config).await;
         if replaced.is_err()
             && self.version == store::old::SCHEMA_VERSION

@@ -12,8 +12,8 @@
 
 use std::time::Duration;
 
+use machine::Definition;
 use machine::Machine;
-use machine::whole::Definition;
 use quorate_protocol::log::signing::{NodeKey, PublicKeys};
 use quorate_protocol::log::{
     Appended, Entry, Grant, Index, Input, InputId, Keys, Lease, Log, LogError, NodeId, OfferSignature, Payload, Term,

@@ -10,8 +10,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use machine::Definition;
 use machine::state::old::OldAssembly;
-use machine::whole::Definition;
 use quorate_protocol::log::Index;
 use quorate_store::old::{self, Excerpt, Named, OldStore};
 use toml::{Table, Value};

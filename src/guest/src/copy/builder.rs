@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use machine::Definition;
 use machine::disk::{BLOCK_BYTES, Slot};
 use machine::state::parts::Space;
-use machine::whole::Definition;
 
 use super::LocalCopy;
 use crate::checkpoint::Built;

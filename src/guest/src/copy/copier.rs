@@ -80,7 +80,6 @@ impl Keeping {
     }
 
     /// The nodes may confirm this snapshot, which needs it on most disks.
-    #[doc(hidden)]
     pub fn prepare(&self, taken: &Taken) {
         if self.copy.is_listed() {
             let _ = self.jobs.send(Job::Prepare(Box::new(taken.clone()))); // the node is ending
@@ -111,7 +110,6 @@ impl Copier {
     ///
     /// # Errors
     /// See [`Copier::start`].
-    #[doc(hidden)]
     pub fn start_as(
         copy: Arc<LocalCopy>,
         (start, incarnation): (&Entry, u64),

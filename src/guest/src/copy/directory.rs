@@ -271,7 +271,6 @@ impl Directory {
     ///
     /// # Errors
     /// `WouldBlock` if the node runs.
-    #[doc(hidden)]
     pub fn lock_blocks(&self) -> io::Result<(File, Option<File>)> {
         let (lock, head) = (
             self.lock(),
@@ -321,7 +320,6 @@ impl Directory {
         })
     }
 
-    #[doc(hidden)]
     #[must_use]
     pub fn notes(&self) -> Notes {
         Notes::beside(&self.0)

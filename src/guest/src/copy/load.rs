@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
+use machine::Definition;
 use machine::disk::{BLOCK_BYTES, Slot};
 use machine::state::parts::{REMOVED_BLOCK, REMOVED_CONTENTS, Space, ZERO_BLOCK};
-use machine::whole::Definition;
 use quorate_protocol::log::{Index, Log, LogError};
 use quorate_store::checkpoints::unpack;
 use quorate_store::copies::Listing;
@@ -29,15 +29,12 @@ use crate::checkpoint::load::{described, in_log, newest_by, newest_vouched};
 use crate::checkpoint::{Built, LoadError, Loaded, Trust};
 use crate::state::{Guest, GuestError, NetworkConfig};
 
-pub use crate::compat::Loader;
-
 const CHANGES_AT_ONCE: u32 = 8192;
 /// So many checkpoints that no host sends are skipped.
 const UNSENT_MAX: usize = 4;
 
 /// Where a guest comes from.
-#[doc(hidden)]
-pub struct WholeLoader<'a, S, B> {
+pub struct Loader<'a, S, B> {
     /// Where it is put together.
     pub builder: B,
     /// The node's.
@@ -58,7 +55,7 @@ pub type WithCopy<G = Guest> = (Loaded<G>, Arc<LocalCopy>);
 /// What was fetched of a checkpoint that the store has removed meanwhile. The next one has most of it, so a slow host still catches up.
 type Begun = Option<Fetched>;
 
-impl<S: Changes + Log, G: Built, B: Builder<Guest = G>> WholeLoader<'_, S, B> {
+impl<S: Changes + Log, G: Built, B: Builder<Guest = G>> Loader<'_, S, B> {
     /// The guest at the newest checkpoint, be it the copy's or the database's; see [`load::newest`](crate::checkpoint::load::newest).
     ///
     /// # Errors
@@ -384,7 +381,7 @@ async fn is_in_log(store: &impl Log, head: &Head) -> Result<bool, LogError> {
         .is_some_and(|(row, own)| row.id == own.id))
 }
 
-/// The description with which [`WholeLoader::newest`] would begin, if it can be read. Nothing has confirmed it yet.
+/// The description with which [`Loader::newest`] would begin, if it can be read. Nothing has confirmed it yet.
 ///
 /// # Errors
 /// The database cannot be read.

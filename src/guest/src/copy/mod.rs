@@ -21,17 +21,14 @@
 //! 5. Only who has the directory locked opens a file of blocks, replaces `checkpoint`, or removes unused files.
 
 mod ahead;
-#[doc(hidden)]
 pub mod builder;
 mod copier;
 mod directory;
-#[doc(hidden)]
 pub mod drafter;
 mod fetching;
 mod history;
 mod holders;
 pub mod journal;
-#[doc(hidden)]
 pub mod lending;
 pub mod load;
 mod reached;
@@ -46,9 +43,9 @@ use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use machine::Definition;
 use machine::disk::{BLOCK_BYTES, Hold, Slot, Slots};
 use machine::state::parts::{REMOVED_BLOCK, REMOVED_CONTENTS, ZERO_BLOCK};
-use machine::whole::Definition;
 use quorate_history::Data;
 use quorate_host::recorder::note_repair;
 use quorate_protocol::log::{Index, Row};
@@ -64,10 +61,8 @@ use history::History;
 pub use ahead::Ahead;
 pub use copier::{Condition, Copier, Keeping, Source};
 pub use directory::{Directory, Kept};
-#[doc(hidden)]
 pub use holders::{holders, nodes, open_store};
 pub use reached::Reached;
-#[doc(hidden)]
 pub use room::make_room;
 
 /// Blocks of each disk that a node has in memory: 8 MiB. They are written at every draft, while the guest stands still.
@@ -172,7 +167,6 @@ impl LocalCopy {
 
     /// `definition` with disks that write into this copy's file.
     #[must_use]
-    #[doc(hidden)]
     pub fn fitted(&self, definition: &Definition) -> Definition {
         let mut definition = definition.clone();
         for disk in definition.media_mut() {
@@ -188,14 +182,12 @@ impl LocalCopy {
     }
 
     /// The checkpoint on which its next one can build.
-    #[doc(hidden)]
     #[must_use]
     pub fn base(&self) -> Option<Index> {
         self.checkpoint().filter(|_| !self.needs_all.load(Ordering::Relaxed))
     }
 
     /// What the host's disk has yet to take of its blocks.
-    #[doc(hidden)]
     #[must_use]
     pub fn unsynced_bytes(&self) -> u64 {
         self.file.unsynced_bytes()

@@ -17,7 +17,7 @@ use quorate_store::{AGREED, Memory, Store};
 
 use super::builder::Here;
 use super::journal::{self, Journal};
-use super::load::WholeLoader;
+use super::load::Loader;
 use super::*;
 use crate::checkpoint::{Record, Trust, store_draft};
 use crate::recovery::restore::{Plan, Writer};
@@ -148,8 +148,8 @@ impl Site {
         state
     }
 
-    fn loader<'a>(&'a self, store: &'a Memory, definition: &'a Definition) -> WholeLoader<'a, Memory, Here> {
-        WholeLoader {
+    fn loader<'a>(&'a self, store: &'a Memory, definition: &'a Definition) -> Loader<'a, Memory, Here> {
+        Loader {
             builder: Here,
             directory: &self.directory,
             store,

@@ -28,7 +28,6 @@ impl LocalCopy {
     ///
     /// # Errors
     /// The thread cannot start.
-    #[doc(hidden)]
     pub fn write_back_until(self: &Arc<Self>, until: Receiver<Infallible>) -> io::Result<()> {
         let copy = Arc::downgrade(self);
         let thread = std::thread::Builder::new().name("write-back".into()).spawn(move || {

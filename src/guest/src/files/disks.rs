@@ -282,8 +282,8 @@ pub fn contents(image: &Path, backing: &[PathBuf]) -> Result<Box<dyn Contents>, 
 ///
 /// # Errors
 /// See [`contents`].
-pub fn contents_of(disk: &impl machine::whole::AsWhole<settings::Disk>) -> Result<Box<dyn Contents>, ConfigError> {
-    Ok(chain::open(&Plain, &disk.whole(), &unpacked::temporary_directory())?.contents)
+pub fn contents_of(disk: &settings::Disk) -> Result<Box<dyn Contents>, ConfigError> {
+    Ok(chain::open(&Plain, disk, &unpacked::temporary_directory())?.contents)
 }
 
 /// Opens a file.

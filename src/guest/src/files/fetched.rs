@@ -10,7 +10,6 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use machine::whole::AsWhole;
 use quorate_protocol::log::LogError;
 use quorate_store::etcd::files::{self as members, FetchError};
 use quorate_store::{self as store, AnyLog, Missing, Store};
@@ -35,8 +34,7 @@ async fn open(config: &Config, hash: &str, missing: Missing) -> Result<AnyLog, L
 ///
 /// # Errors
 /// It cannot be asked.
-pub async fn is_sent(config: &impl AsWhole<Config>, hash: &str) -> Result<bool, LogError> {
-    let config = &*config.whole();
+pub async fn is_sent(config: &Config, hash: &str) -> Result<bool, LogError> {
     match open(config, hash, Missing::Refuse).await {
         Err(error) if error.is_missing() => Ok(false),
         store => Ok(!store?.agreed().await?.is_empty()),
@@ -47,12 +45,7 @@ pub async fn is_sent(config: &impl AsWhole<Config>, hash: &str) -> Result<bool, 
 ///
 /// # Errors
 /// The file or the database cannot be accessed.
-pub async fn send(
-    config: &impl AsWhole<Config>,
-    mut file: GuestFile,
-    progress: impl FnMut(u64),
-) -> Result<(), StoredError> {
-    let config = &*config.whole();
+pub async fn send(config: &Config, mut file: GuestFile, progress: impl FnMut(u64)) -> Result<(), StoredError> {
     file.name = hex::encode(file.digest);
     let store = open(config, &file.name, Missing::Create).await?;
     stored::send(&store, &[file], progress).await
@@ -63,7 +56,6 @@ pub async fn send(
 ///
 /// # Errors
 /// The file cannot be copied.
-#[doc(hidden)]
 pub async fn offer(
     config: &Config,
     (hash, file): (&str, Option<&GuestFile>),
@@ -129,8 +121,7 @@ fn keep(config: &Config, arriving: &Path, hash: &str) -> Result<(), StoredError>
 ///
 /// # Errors
 /// The database lacks one, or it cannot be written.
-pub async fn fetch(config: &impl AsWhole<Config>, mut progress: impl FnMut(u64)) -> Result<(), StoredError> {
-    let config = &*config.whole();
+pub async fn fetch(config: &Config, mut progress: impl FnMut(u64)) -> Result<(), StoredError> {
     let (directory, url) = (config.logged_settings().fetched(), config.cluster.store.url());
     for hash in config.shared.hashes() {
         if directory.join(&hash).exists() {
@@ -167,8 +158,7 @@ pub async fn fetch(config: &impl AsWhole<Config>, mut progress: impl FnMut(u64))
 }
 
 /// Removes this host's files but the `needed` ones, unless a command offers some. No fetch may be under way.
-pub fn remove_others(config: &impl AsWhole<Config>, needed: &BTreeSet<String>) {
-    let config = &*config.whole();
+pub fn remove_others(config: &Config, needed: &BTreeSet<String>) {
     let Some(_lock) = File::open(config.logged_settings().fetched())
         .ok()
         .filter(|it| it.try_lock().is_ok())
@@ -191,8 +181,7 @@ pub fn remove_others(config: &impl AsWhole<Config>, needed: &BTreeSet<String>) {
 ///
 /// # Errors
 /// The database cannot be accessed.
-pub async fn remove(config: &impl AsWhole<Config>, hash: &str) -> Result<(), LogError> {
-    let config = &*config.whole();
+pub async fn remove(config: &Config, hash: &str) -> Result<(), LogError> {
     match store::remove(&config.cluster.store.url(), &name(config, hash), TIMEOUT).await {
         Err(error) if !error.is_missing() => Err(error),
         _ => Ok(()),

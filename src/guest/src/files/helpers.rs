@@ -12,14 +12,12 @@ pub fn start(machine: &Machine, prepare: fn()) -> Vec<JoinHandle<()>> {
 }
 
 /// How many this process may use. A confined thread cannot find that out.
-#[doc(hidden)]
 #[must_use]
 pub fn cores() -> usize {
     thread::available_parallelism().map_or(1, NonZero::get)
 }
 
 /// [`start`] for a process with so many `cores`.
-#[doc(hidden)]
 pub fn start_for(cores: usize, machine: &Machine, prepare: fn()) -> Vec<JoinHandle<()>> {
     let mut threads = Vec::new();
     if machine.cpu_count().is_none() {

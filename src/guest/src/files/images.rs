@@ -6,9 +6,9 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use machine::Definition;
 use machine::board::{Architecture, Board};
 use machine::disk::Disk;
-use machine::whole::{AsWhole, Definition};
 use machine::{Added, BoardOptions, Boot, Machine, Revision, State};
 use quorate_protocol::log::{AgreedTime, Entry, Index, Version};
 
@@ -18,8 +18,6 @@ use super::opener::{Opener, Plain, read_start};
 use super::{bootable, chain, cloud_init, programs, unpacked};
 use crate::settings::{self, Cluster, Config, ConfigError, Mode};
 use crate::state::{DeviceConfig, DeviceConfigError, Guest, GuestError, NetworkConfig};
-
-pub use crate::compat::{follow_networks, narrow};
 
 /// What seeds of guests are derived in.
 const SEED_CONTEXT: &str = "quorate guest seed 1";
@@ -41,8 +39,7 @@ impl GuestFiles {
     ///
     /// # Errors
     /// A file cannot be read, or its hash differs from the settings.
-    pub fn open(cluster: &impl AsWhole<Cluster>) -> Result<GuestFiles, ConfigError> {
-        let cluster = &*cluster.whole();
+    pub fn open(cluster: &Cluster) -> Result<GuestFiles, ConfigError> {
         Self::open_with(cluster, &unpacked::temporary_directory())
     }
 
@@ -50,19 +47,16 @@ impl GuestFiles {
     ///
     /// # Errors
     /// Also that this is not possible.
-    pub fn open_with(cluster: &impl AsWhole<Cluster>, folder: &Path) -> Result<GuestFiles, ConfigError> {
-        let cluster = &*cluster.whole();
+    pub fn open_with(cluster: &Cluster, folder: &Path) -> Result<GuestFiles, ConfigError> {
         GuestFiles::open_by(&(Arc::new(Plain) as _), cluster, folder)
     }
 
     /// The same on a node's host, where each read is checked, and no image is read as a whole again.
-    #[doc(hidden)]
     pub fn checked(checks: &Checks, cluster: &Cluster, folder: &Path) -> Result<GuestFiles, ConfigError> {
         GuestFiles::open_by(&(Arc::new(checks.clone()) as _), cluster, folder)
     }
 
     /// The same for a command.
-    #[doc(hidden)]
     pub fn of_host(config: &Config) -> Result<GuestFiles, ConfigError> {
         GuestFiles::checked(
             &Checks::new(config, false),
@@ -72,7 +66,6 @@ impl GuestFiles {
     }
 
     /// The node of `config` has loaded a guest from these files. From now on, a change of those that it has at `present` is damage.
-    #[doc(hidden)]
     pub fn confirm(&self, checks: &Checks, config: &Config, present: Option<&DeviceConfig>) {
         let (mut guest, mut opened) = (config.cluster.guest.clone(), self.disks.iter());
         let is_used = |disk: &Opened| present.is_none_or(|it| it.has_disk(disk.for_guest(present)));
@@ -174,8 +167,7 @@ impl GuestFiles {
 
     /// Why a PC's firmware may find nothing to start. `is_new`: the guest has not written to its disks.
     #[must_use]
-    pub fn boot_warning(&self, guest: &impl AsWhole<settings::Guest>, is_new: bool) -> Option<String> {
-        let guest = &*guest.whole();
+    pub fn boot_warning(&self, guest: &settings::Guest, is_new: bool) -> Option<String> {
         Board::find(&guest.board).filter(|board| board.architecture == Architecture::X86_64)?;
         let disks: Vec<&Disk> = self.disks.iter().map(|opened| &opened.disk).collect();
         bootable::doubt(guest, self.boot.firmware()?, &disks, is_new && self.saved.is_none())
@@ -185,9 +177,8 @@ impl GuestFiles {
     ///
     /// # Errors
     /// Those of [`Guest::check`].
-    pub fn check_start(&self, cluster: &impl AsWhole<Cluster>) -> Result<(), GuestError> {
-        let cluster = &*cluster.whole();
-        let definition = self.whole_definition(cluster, &Entry::genesis([0; 32], AgreedTime::default()));
+    pub fn check_start(&self, cluster: &Cluster) -> Result<(), GuestError> {
+        let definition = self.definition(cluster, &Entry::genesis([0; 32], AgreedTime::default()));
         Guest::check(&definition, &networks(cluster), self.saved())
     }
 
@@ -205,8 +196,7 @@ impl GuestFiles {
 
     /// The first entry of a new log, which `version` executes. See [`Entry::begin`] for the rest.
     #[must_use]
-    pub fn genesis(&self, cluster: &impl AsWhole<Cluster>, version: Version, start: AgreedTime, id: u128) -> Entry {
-        let cluster = &*cluster.whole();
+    pub fn genesis(&self, cluster: &Cluster, version: Version, start: AgreedTime, id: u128) -> Entry {
         let first = Entry::begin(cluster.digest(&self.hashes).digest, start, id);
         first.outlining(version, self.device_config(cluster, None).encode())
     }
@@ -215,8 +205,7 @@ impl GuestFiles {
     ///
     /// # Errors
     /// They are of another one.
-    pub fn check(&self, cluster: &impl AsWhole<Cluster>, genesis: &Entry) -> Result<(), ConfigError> {
-        let cluster = &*cluster.whole();
+    pub fn check(&self, cluster: &Cluster, genesis: &Entry) -> Result<(), ConfigError> {
         let misfit = |error: DeviceConfigError| ConfigError::Misfit {
             what: error.to_string(),
             fix: error.fix(),
@@ -232,8 +221,7 @@ impl GuestFiles {
 
     /// Whether these files and `cluster` have all that a guest with this `device_config` needs.
     #[must_use]
-    pub fn supplies(&self, cluster: &impl AsWhole<Cluster>, device_config: &DeviceConfig) -> bool {
-        let cluster = &*cluster.whole();
+    pub fn supplies(&self, cluster: &Cluster, device_config: &DeviceConfig) -> bool {
         device_config
             .check_supply(&self.device_config(cluster, Some(device_config)))
             .is_ok()
@@ -241,8 +229,7 @@ impl GuestFiles {
 
     /// What the settings say of disks and cards. `known`: any outline that the guest has had; `None`: its log has not begun.
     #[must_use]
-    pub fn device_config(&self, cluster: &impl AsWhole<Cluster>, known: Option<&DeviceConfig>) -> DeviceConfig {
-        let cluster = &*cluster.whole();
+    pub fn device_config(&self, cluster: &Cluster, known: Option<&DeviceConfig>) -> DeviceConfig {
         let mut fixed = self.hashes.clone();
         fixed.retain(|(name, _)| !["disk", "cloud-init"].contains(name));
         fixed.extend(self.cloud_init.first().map(|disk| ("cloud-init", disk.digest)));
@@ -260,15 +247,13 @@ impl GuestFiles {
         }
     }
 
-    #[doc(hidden)]
-    pub fn outline(&self, cluster: &impl AsWhole<Cluster>, known: Option<&DeviceConfig>) -> DeviceConfig {
+    pub fn outline(&self, cluster: &Cluster, known: Option<&DeviceConfig>) -> DeviceConfig {
         self.device_config(cluster, known)
     }
 
     /// The machine that the settings describe, in the log that `genesis` begins. What it has at a moment of this log, the log says.
     #[must_use]
-    #[doc(hidden)]
-    pub fn whole_definition(&self, cluster: &Cluster, genesis: &Entry) -> Definition {
+    pub fn definition(&self, cluster: &Cluster, genesis: &Entry) -> Definition {
         assert_eq!(genesis.index, Index(0), "the caller read the first entry");
         let first = DeviceConfig::first(genesis).unwrap_or_default(); // `check` says that it cannot be read
         let (disks, cd, added) = self.disks(cluster, first.as_ref());
@@ -363,7 +348,6 @@ fn is_only_for_usb(disk: &Disk) -> bool {
 }
 
 /// The same for an image's file. One that cannot be read is not.
-#[doc(hidden)]
 #[must_use]
 pub fn is_file_only_for_usb(image: &Path) -> bool {
     let disk = settings::Disk {
@@ -417,8 +401,7 @@ impl Cluster {
 
 /// The networks a cluster's settings describe: of each network card.
 #[must_use]
-pub fn networks(cluster: &impl AsWhole<Cluster>) -> Vec<NetworkConfig> {
-    let cluster = &*cluster.whole();
+pub fn networks(cluster: &Cluster) -> Vec<NetworkConfig> {
     cluster.networks.iter().map(NetworkConfig::from).collect()
 }
 

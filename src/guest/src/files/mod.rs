@@ -2,7 +2,6 @@
 
 mod bootable;
 pub(crate) mod chain;
-#[doc(hidden)]
 pub mod checks;
 mod cloud_init;
 pub mod disks;

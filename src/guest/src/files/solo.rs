@@ -2,7 +2,6 @@
 //! the guest can get an address. In this way a machine is booted once and saved; new clusters can then start from the saved
 //! machine.
 
-use machine::whole::AsWhole;
 use quorate_protocol::log::{AgreedTime, Entry, Grant, Input, InputId, NodeId, Payload, Term};
 
 use crate::files::images::{GuestFiles, networks};
@@ -38,11 +37,10 @@ impl Solo {
     ///
     /// # Errors
     /// It cannot be made.
-    pub fn new(cluster: &impl AsWhole<Cluster>, files: &GuestFiles, start: AgreedTime) -> Result<Solo, SoloError> {
-        let cluster = &*cluster.whole();
+    pub fn new(cluster: &Cluster, files: &GuestFiles, start: AgreedTime) -> Result<Solo, SoloError> {
         let digest = cluster.digest(files.hashes());
         let genesis = Entry::genesis(digest.digest, start);
-        let definition = files.whole_definition(cluster, &genesis);
+        let definition = files.definition(cluster, &genesis);
         let guest = Guest::new(&definition, &networks(cluster), None, &genesis)?;
         super::helpers::start(guest.machine(), || ());
         Ok(Solo {
@@ -59,7 +57,6 @@ impl Solo {
     }
 
     /// The guest goes on with the processor that a new cluster has. Until then it has one whose state release 0.2.0 opens.
-    #[doc(hidden)]
     pub fn use_latest_revision(&mut self) {
         self.guest.use_latest_revision();
     }

@@ -14,14 +14,12 @@ use std::path::{Path, PathBuf};
 use diskimage::{Contents, Format, Inspection, Loader, OnDisk, Table, virtio_sign};
 use toml::Value;
 
-pub use crate::compat::import::{Import, import};
 use crate::files::programs::{Flash, VARIABLE_STORE, is_variable_store, is_zboot};
 use crate::files::{disks, unpacked};
 use crate::settings::{ConfigError, Disk, path_text};
 use bundle::{Bundle, Read};
 pub use pc::{Devices, complete_pc};
 pub use proposal::{CHOSEN, DIFFERS};
-#[doc(hidden)]
 pub use proposal::{Difference, Proposal};
 
 /// What to look at.
@@ -38,7 +36,6 @@ pub struct Source {
 }
 
 /// What was found out.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Findings {
     /// What the file is: lines for people.
@@ -63,7 +60,6 @@ const BESIDE: &str = "# most kernels also want\n# initramfs = \"initrd.gz\"\n# o
 ///
 /// # Errors
 /// It cannot be read, or is damaged.
-#[doc(hidden)]
 pub fn examine(source: &Source) -> Result<Findings, ConfigError> {
     source.firmware.as_deref().map(check_firmware).transpose()?;
     let path = &source.file;

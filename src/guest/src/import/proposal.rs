@@ -14,7 +14,6 @@ const NAMED_MAX: usize = 40;
 const NAME_CHARS_MAX: usize = 80;
 
 /// The keys of `[guest]`. It prints as TOML.
-#[doc(hidden)]
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Proposal(Vec<Entry>);
 
@@ -28,7 +27,6 @@ enum Entry {
 }
 
 /// What an appliance has, and the machine does not.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Difference {

@@ -29,7 +29,7 @@ fn settings(source: &Source, found: &Inspection) -> Result<String, Obstacle> {
     settings::write(source, &bundle, settings::boot(source, &bundle)?, None).map(|it| it.to_string())
 }
 
-fn imported(bytes: &[u8]) -> (Import, String) {
+fn imported(bytes: &[u8]) -> (Findings, String) {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), bytes).unwrap();
     let path = file.path().to_owned();
@@ -38,7 +38,7 @@ fn imported(bytes: &[u8]) -> (Import, String) {
         file: path,
         ..Source::default()
     };
-    (import(&source).unwrap(), name)
+    (examine(&source).unwrap(), name)
 }
 
 /// A server's disk: a partition for boot loaders, and the system.
@@ -70,7 +70,7 @@ fn a_firmware_and_a_kernel_have_a_board() {
     let (import, name) = imported(&elf);
     let expected = format!("board = \"mps2-an385\"\nfirmware = \"{name}\"\n");
     assert_eq!(
-        (import.about, import.guest),
+        (import.about, import.guest.map(|it| it.to_string())),
         (format!("{name}: a firmware for 32-bit ARM"), Ok(expected))
     );
 
@@ -78,7 +78,7 @@ fn a_firmware_and_a_kernel_have_a_board() {
     kernel[56..60].copy_from_slice(b"ARM\x64");
     let (import, name) = imported(&kernel);
     let expected = format!("board = \"virt-arm64\"\nkernel = \"{name}\"\ncommand_line = \"console=ttyAMA0\"\n{BESIDE}");
-    assert_eq!(import.guest, Ok(expected));
+    assert_eq!(import.guest.map(|it| it.to_string()), Ok(expected));
 }
 
 #[test]

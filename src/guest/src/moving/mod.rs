@@ -149,14 +149,12 @@ impl Mover<'_> {
 ///
 /// # Errors
 /// The target.
-#[doc(hidden)]
 pub async fn revoke(target: &AnyLog, term: Term) -> Result<bool, LogError> {
     let watch = async || target.watch().await.map(steps::seen);
     moving::revoke(term.0, watch, async |term| target.raise_term(Term(term)).await).await
 }
 
 /// Whether a log with this `head` ends with the barrier of a move to none of the `known` stores.
-#[doc(hidden)]
 pub fn leads_elsewhere(head: Head, mut known: impl Iterator<Item = [u8; 32]>) -> bool {
     let is_barrier = head.id >> 64 == steps::barrier_id(head.term, &[0; 32]) >> 64;
     is_barrier && known.all(|id| steps::barrier_id(head.term, &id) != head.id)

@@ -7,11 +7,9 @@
 //! An operator can give entries up instead. That begins a new **era** of terms, so that a node that is away learns of it whenever it
 //! comes back, and without any further table.
 
-#[doc(hidden)]
 pub mod rescue;
 pub mod restore;
 mod resume;
-#[doc(hidden)]
 pub mod salvage;
 
 use std::collections::BTreeMap;
@@ -119,7 +117,6 @@ pub async fn look(
 ///
 /// # Errors
 /// The database cannot be read.
-#[doc(hidden)]
 pub async fn blocks_are_missing(log: &AnyLog, copy: Option<&Directory>) -> Result<Option<String>, LogError> {
     if log.at_hand().await? == AtHand::Gap {
         return Ok(Some(GAP.to_owned()));
@@ -147,7 +144,6 @@ async fn why_unreadable(log: &AnyLog, index: Index) -> Result<Option<String>, Lo
 ///
 /// # Errors
 /// The database.
-#[doc(hidden)]
 pub async fn remove_expired_checkpoints(log: &AnyLog) -> Result<(), LogError> {
     // From the newest on: each one that this host lacks may cost a timeout for every host that is down.
     for [earlier, later] in log.agreed().await?.array_windows().rev() {

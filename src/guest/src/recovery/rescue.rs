@@ -173,7 +173,7 @@ impl Rescue<'_> {
             Arc::new(ScratchFile::create(&temporary_directory())?),
         );
         let slots = Slots::new(Box::new(Watched(Arc::clone(&file), Arc::clone(watch))), IN_MEMORY_MAX);
-        let mut definition = self.files.whole_definition(cluster, &self.genesis);
+        let mut definition = self.files.definition(cluster, &self.genesis);
         for disk in definition.media_mut() {
             disk.slots = Arc::clone(&slots);
             disk.image = Arc::new(Watched(Arc::clone(&disk.image), Arc::clone(watch)));

@@ -146,7 +146,6 @@ impl Writer<'_> {
     ///
     /// # Errors
     /// See [`RestoreError`].
-    #[doc(hidden)]
     pub async fn begin(&self, store: &impl Restore, plan: &Plan) -> Result<Term, RestoreError> {
         store.raise_term(self.reached.term.max(plan.last.term)).await?;
         let mut claim = self.claim(store).await?;
@@ -161,7 +160,6 @@ impl Writer<'_> {
     ///
     /// # Errors
     /// See [`RestoreError`].
-    #[doc(hidden)]
     pub async fn fill(
         &self,
         (store, claim): (&(impl Store + Restore), Term),

@@ -20,7 +20,6 @@ impl Writer<'_> {
     ///
     /// # Errors
     /// See [`RestoreError`].
-    #[doc(hidden)]
     pub async fn resume(
         &self,
         (store, claim): (&(impl Store + Restore), Term),

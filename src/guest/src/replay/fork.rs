@@ -29,8 +29,6 @@ use super::{Rebuilt, ReplayError};
 use crate::files::images::GuestFiles;
 use crate::settings::{Cluster, ClusterNode, Config, Mode, Network, all_external, create_key_file};
 
-pub use crate::compat::{Forked, fork};
-
 /// TEST-NET-1 and TEST-NET-2 (RFC 5737): no router forwards to them.
 const NOWHERE: [Ipv4Addr; 2] = [Ipv4Addr::new(192, 0, 2, 0), Ipv4Addr::new(198, 51, 100, 0)];
 /// Networks of 64 bits for documentation (RFC 3849).
@@ -59,7 +57,6 @@ pub struct Plan {
 
 /// A fork that is ready to be run.
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct Fork {
     /// Its node's settings, as a node reads them.
     pub config: Config,
@@ -101,7 +98,6 @@ impl From<LogError> for ForkError {
 ///
 /// # Errors
 /// The name is taken, the folder exists, or one of the two cannot be written. Then no folder is left behind.
-#[doc(hidden)]
 pub fn create(rebuilt: &mut Rebuilt, cluster: &Cluster, plan: &Plan) -> Result<Fork, ForkError> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()

@@ -2,7 +2,6 @@
 
 use std::io::Write;
 
-use machine::whole::AsWhole;
 use netbridge::pcapng::{Direction, InterfaceId, LinkType, Writer};
 use netbridge::tso;
 use quorate_protocol::log::{AgreedTime, Entry, Payload};
@@ -89,8 +88,7 @@ impl<W: Write> Capture<W> {
     ///
     /// # Errors
     /// Those of `out`.
-    pub fn new(out: W, cluster: &impl AsWhole<Cluster>) -> Result<Capture<W>, ReplayError> {
-        let cluster = &*cluster.whole();
+    pub fn new(out: W, cluster: &Cluster) -> Result<Capture<W>, ReplayError> {
         let (machine, several) = (&cluster.machine, cluster.networks.len() > 1);
         let begin = || {
             let mut writer = Writer::new(out)?;

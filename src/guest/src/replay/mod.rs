@@ -35,7 +35,6 @@ use crate::settings::ConfigError;
 use crate::state::GuestError;
 
 // Names of release 0.1.0.
-#[doc(hidden)]
 pub use Seeker as Traveller;
 
 // Names of release 0.2.0.

@@ -76,7 +76,6 @@ impl Moment {
     ///
     /// # Errors
     /// Those of [`Moment::resolve`].
-    #[doc(hidden)]
     pub fn beyond(self, source: &Source, index: Index) -> Result<Option<String>, ReplayError> {
         let Moment::At(time) = self else { return Ok(None) };
         let end = source.entry(index)?.grant.until;

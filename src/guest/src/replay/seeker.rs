@@ -5,7 +5,6 @@
 use std::sync::mpsc::sync_channel;
 
 use machine::Machine;
-use machine::whole::AsWhole;
 use quorate_host::confine;
 use quorate_protocol::log::{Index, Keys};
 
@@ -30,10 +29,10 @@ pub struct Seeker<'a> {
 impl<'a> Seeker<'a> {
     /// For the machine with this log, these settings and these files.
     #[must_use]
-    pub fn new(source: Source, cluster: &'a impl AsWhole<Cluster>, files: &'a GuestFiles, trust: Trust<'a>) -> Self {
+    pub fn new(source: Source, cluster: &'a Cluster, files: &'a GuestFiles, trust: Trust<'a>) -> Self {
         Seeker {
             source,
-            cluster: cluster.whole().into_owned(),
+            cluster: cluster.clone(),
             files,
             trust,
             at: None,
@@ -71,7 +70,7 @@ impl<'a> Seeker<'a> {
         }
         files.check(cluster, &genesis)?;
         super::start::Start::Genesis.on_present_hardware(&self.source, cluster, until)?;
-        let (definition, networks) = (files.whole_definition(cluster, &genesis), networks(cluster));
+        let (definition, networks) = (files.definition(cluster, &genesis), networks(cluster));
         Ok(match self.source.load_vouched(&definition, &networks, until, *trust)? {
             Some(loaded) => Rebuilt::new(loaded.guest, loaded.start.end),
             None => Rebuilt::new(Guest::new(&definition, &networks, files.saved(), &genesis)?, genesis),

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use machine::whole::{AsWhole, Definition};
+use machine::Definition;
 use quorate_protocol::log::{self, Chain, Entry, Index, Log, LogError, NodeId, Row};
 use quorate_protocol::replica::cluster_state::{ClusterEvent, ClusterState};
 use quorate_store::{self as store, AnyLog, Missing, Store};
@@ -41,7 +41,6 @@ impl Source {
     }
 
     /// The same for the machine of `config`, whose nodes may have the blocks of its checkpoints.
-    #[doc(hidden)]
     pub fn of(config: &Config, url: &str, time_limit: Duration) -> Result<Source, ReplayError> {
         let source = Source::open(url, &config.cluster.machine, time_limit)?;
         let log = source.log.with_holders(holders(config));
@@ -116,11 +115,10 @@ impl Source {
     /// It is damaged, or not of this definition, or the database is away.
     pub fn load(
         &self,
-        definition: &impl AsWhole<Definition>,
+        definition: &Definition,
         networks: &[NetworkConfig],
         index: Index,
     ) -> Result<Loaded, ReplayError> {
-        let definition = &*definition.whole();
         let loaded = load::at(&self.log, definition, networks, index);
         Ok(self.runtime.block_on(loaded)?)
     }
@@ -131,12 +129,11 @@ impl Source {
     /// Like [`Source::load`]; or they vouch for none.
     pub fn load_vouched(
         &self,
-        definition: &impl AsWhole<Definition>,
+        definition: &Definition,
         networks: &[NetworkConfig],
         until: Index,
         trust: Trust<'_>,
     ) -> Result<Option<Loaded>, ReplayError> {
-        let definition = &*definition.whole();
         let loaded = load::newest(&self.log, definition, networks, Some(until), Some(trust));
         Ok(self.runtime.block_on(loaded)?)
     }
@@ -147,11 +144,10 @@ impl Source {
     /// Like [`Source::load`].
     pub fn load_alone(
         &self,
-        definition: &impl AsWhole<Definition>,
+        definition: &Definition,
         networks: &[NetworkConfig],
         index: Index,
     ) -> Result<Guest, ReplayError> {
-        let definition = &*definition.whole();
         let guest = load::guest(&self.log, definition, networks, index);
         Ok(self.runtime.block_on(guest)?)
     }

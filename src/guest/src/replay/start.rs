@@ -1,6 +1,5 @@
 //! Where a rebuild begins.
 
-use machine::whole::AsWhole;
 use quorate_protocol::log::{Entry, Index};
 
 use super::{Rebuilt, ReplayError, Source, moment};
@@ -84,7 +83,7 @@ impl Start {
         cluster: &Cluster,
         files: &GuestFiles,
     ) -> Result<Rebuilt, ReplayError> {
-        let (definition, networks) = (files.whole_definition(cluster, &genesis), networks(cluster));
+        let (definition, networks) = (files.definition(cluster, &genesis), networks(cluster));
         match self {
             Start::Genesis => {
                 let guest = Guest::new(&definition, &networks, files.saved(), &genesis)?;
@@ -105,12 +104,11 @@ impl Start {
 /// The settings do not fit the log, nothing so early is retained, or the database is away.
 pub fn begin(
     source: &Source,
-    cluster: &impl AsWhole<Cluster>,
+    cluster: &Cluster,
     files: &GuestFiles,
     index: Index,
     wanted: Wanted,
 ) -> Result<Rebuilt, ReplayError> {
-    let cluster = &*cluster.whole();
     let genesis = source.first()?;
     files.check(cluster, &genesis)?;
     let choose = || Start::choose(source, index, wanted)?.on_present_hardware(source, cluster, index);

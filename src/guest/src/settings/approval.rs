@@ -199,14 +199,12 @@ impl Files {
 
 impl SharedSettings {
     /// Whether root does the same for `other`.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_claims_of(&self, other: &SharedSettings) -> bool {
         claims(self) == claims(other)
     }
 
     /// These settings, which somebody has made from the `present` ones of a node, with an approval. `files`: those of the command's host.
-    #[doc(hidden)]
     pub fn approved(mut self, present: &SharedSettings, files: Option<&Files>) -> Result<SharedSettings, ConfigError> {
         let (is_same, old) = (self.has_claims_of(present), present.0.get(APPROVAL));
         self.0.remove(APPROVAL);

@@ -268,7 +268,6 @@ impl Cluster {
     ///
     /// # Errors
     /// See [`Cluster::key`].
-    #[doc(hidden)]
     pub fn key_ring(&self) -> Result<Vec<[u8; 32]>, ConfigError> {
         self.key()?;
         let (file, fix) = (self.key_file.clone(), "copy that file from another node's host");
@@ -300,7 +299,6 @@ impl SharedSettings {
     ///
     /// # Errors
     /// Names the key, and what to do.
-    #[doc(hidden)]
     pub fn cluster(&self) -> Result<Cluster, ConfigError> {
         let source = Source::new("cluster.toml", "").revised(self.on_host(&stand_ins()).to_string());
         resolve(&source, source.parse()?)
@@ -310,7 +308,6 @@ impl SharedSettings {
     ///
     /// # Errors
     /// Names the file, the line and the key, and what to do.
-    #[doc(hidden)]
     pub fn read_checked(file: &Path) -> Result<Table, ConfigError> {
         let source = Source::read_named(file)?;
         let (whole, mut lacking) = (source.table()?, stand_ins());

@@ -33,7 +33,6 @@ impl LoggedSettings {
     ///
     /// # Errors
     /// They cannot be written.
-    #[doc(hidden)]
     pub fn mend(&self) -> io::Result<()> {
         let differ = std::fs::read(&self.0).ok() != std::fs::read(self.spare()).ok();
         self.read()
@@ -78,7 +77,6 @@ impl LoggedSettings {
     }
 
     /// The keys in which `settings` differ from those that the other hosts run with since `entry`, as far as this host knows.
-    #[doc(hidden)]
     #[must_use]
     pub fn unshared(&self, settings: &SharedSettings, entry: u64) -> Vec<Difference> {
         self.sources(settings)
@@ -86,7 +84,6 @@ impl LoggedSettings {
     }
 
     /// Whether the log is known to have the `[guest]` and the `[network]` of `settings`.
-    #[doc(hidden)]
     #[must_use]
     pub fn have_guest_of(&self, settings: &SharedSettings) -> bool {
         let logged = self.read().ok().flatten().map(|log| log.settings.0);

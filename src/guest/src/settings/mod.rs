@@ -64,7 +64,6 @@ pub(crate) use network::QUALIFIED_RULES_MAX;
 pub use network::{Mode, Network, PortSettings, all_external, routed_prefix};
 pub(crate) use network::{first_defaults, shown_rules};
 pub use node::{Config, Hooks, Limits, LogFormat, LogSettings, Metrics, NeedLinks, Tap, Uplink};
-#[doc(hidden)]
 pub use paths::path_text;
 pub use peers::{ClusterKey, PeersConfig};
 pub use screen::Vnc;

@@ -13,7 +13,6 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::PathBuf;
 
-use machine::whole::AsWhole;
 use quorate_host::durable;
 use quorate_protocol::log::moving::MoveNotice;
 use serde::Serialize;
@@ -50,8 +49,7 @@ pub struct Moves {
 impl Moves {
     /// Those of this node. No file is read.
     #[must_use]
-    pub fn of(config: &impl AsWhole<Config>) -> Moves {
-        let config = &*config.whole();
+    pub fn of(config: &Config) -> Moves {
         let path = config.state_dir.join(format!("{}.moved", config.cluster.machine));
         Moves { path }
     }
@@ -63,7 +61,6 @@ impl Moves {
     }
 
     /// All notices that the node has not followed, the newest first. Several commands may copy at once, and any of them may finish.
-    #[doc(hidden)]
     #[must_use]
     pub fn announced(&self) -> Vec<MoveNotice> {
         let earlier: Option<Vec<MoveNotice>> = self.read(EARLIER).unwrap_or_default();
@@ -99,7 +96,6 @@ impl Moves {
     }
 
     /// The same for a process that opens the store, and may have more rights than the node. `files`: this host's.
-    #[doc(hidden)]
     pub fn believed(&self, notice: &MoveNotice, files: &Files) -> Result<Store, ConfigError> {
         let (store, directory) = (self.store(notice)?, self.files_of(notice));
         let is_kept =

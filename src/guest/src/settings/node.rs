@@ -167,7 +167,7 @@ pub enum LogFormat {
 pub struct LogSettings {
     /// Format.
     pub format: LogFormat,
-    /// Filter, as in `info,quorate::peers=debug`.
+    /// Filter, as in `info,quorate_node::peers=debug`.
     pub level: String,
 }
 
@@ -519,7 +519,7 @@ fn resolve_log(source: &Source, table: LogTable) -> Result<LogSettings, ConfigEr
             ..LogSettings::default()
         });
     };
-    let fix = "write a level (error, warn, info, debug, trace) or a filter like info,quorate::peers=debug";
+    let fix = "write a level (error, warn, info, debug, trace) or a filter like info,quorate_node::peers=debug";
     let wrong = |what: String| source.wrong(&level, "log.level", what, fix);
     let level = super::spelling::log_filter(level.get_ref()).map_err(wrong)?;
     tracing_subscriber::EnvFilter::try_new(&level).map_err(|error| wrong(error.to_string()))?;

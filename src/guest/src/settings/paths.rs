@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 use serde::Serializer;
 
 /// The text for `path`.
-#[doc(hidden)]
 #[must_use]
 pub fn path_text(path: &Path) -> String {
     let mut text = String::new();

@@ -129,7 +129,6 @@ impl SharedSettings {
     }
 
     /// The same with another table `[witnesses]`.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_witnesses(mut self, witnesses: impl IntoIterator<Item = (String, SocketAddr)>) -> SharedSettings {
         let table = Table::from_iter(
@@ -147,7 +146,6 @@ impl SharedSettings {
     }
 
     /// The same without the keys that only quorate writes.
-    #[doc(hidden)]
     #[must_use]
     pub fn for_people(&self) -> SharedSettings {
         let mut settings = self.clone().with_revised(None);

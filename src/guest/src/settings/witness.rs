@@ -37,7 +37,6 @@ impl Witness {
     pub const FILE: &str = "witness.toml";
 
     /// The witness's file, if `file` is one, or is missing beside one.
-    #[doc(hidden)]
     #[must_use]
     pub fn file_for(file: &Path) -> Option<PathBuf> {
         Some(file.with_file_name(Witness::FILE)).filter(|it| it.exists() && (it == file || !file.exists()))

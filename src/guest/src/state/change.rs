@@ -6,8 +6,8 @@
 //!
 //! An outline to which the guest cannot change comes to nothing, on all nodes alike. No honest node says that it could switch to one.
 
+use machine::Definition;
 use machine::disk::Disk;
-use machine::whole::{AsWhole, Definition};
 use machine::{Machine, Revision};
 use quorate_protocol::log::EncodedDeviceConfig;
 use quorate_protocol::replica::cluster_state::ClusterEvent;
@@ -172,7 +172,6 @@ impl Guest {
         Some(device_configs.due.as_ref().unwrap_or(&device_configs.present))
     }
 
-    #[doc(hidden)]
     pub fn outline(&self) -> Option<&DeviceConfig> {
         self.device_config()
     }
@@ -183,7 +182,6 @@ impl Guest {
         Some(&self.changes.as_ref()?.device_configs.present)
     }
 
-    #[doc(hidden)]
     pub fn present_outline(&self) -> Option<&DeviceConfig> {
         self.present_device_config()
     }
@@ -219,7 +217,6 @@ impl Guest {
     }
 
     /// Whether the next entry makes the machine anew. Only then does [`Guest::resupply`] read a definition's `boot`.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_rebuild_due(&self) -> bool {
         self.changes
@@ -249,10 +246,9 @@ impl Guest {
     /// They lack what the guest needs for the next entry.
     pub fn resupply(
         &mut self,
-        definition: &impl AsWhole<Definition>,
+        definition: &Definition,
         networks: &[NetworkConfig],
     ) -> Result<Option<&Machine>, GuestError> {
-        let definition = &*definition.whole();
         let Some(Changes { device_configs, supply }) = &mut self.changes else {
             return Ok(None);
         };
@@ -306,7 +302,7 @@ impl Guest {
             return;
         };
         let (disks, cd) = due.disks_over(&supply.disks, supply.cd.as_ref());
-        if self.machine.change_devices(&due.macs(), &disks, cd.as_ref()).is_ok() {
+        if self.machine.change(&due.macs(), &disks, cd.as_ref()).is_ok() {
             (self.networks, device_configs.present) = (networks, due);
         }
     }

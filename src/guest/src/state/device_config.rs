@@ -10,8 +10,8 @@
 use std::fmt;
 
 use machine::Added;
+use machine::Definition;
 use machine::disk::Disk;
-use machine::whole::Definition;
 use quorate_protocol::log::{EncodedDeviceConfig, Entry};
 use serde::{Deserialize, Serialize};
 
@@ -162,14 +162,12 @@ impl DeviceConfig {
     }
 
     /// Whether the guest has a CD that `next` lacks.
-    #[doc(hidden)]
     #[must_use]
     pub fn loses_cd_in(&self, next: &DeviceConfig) -> bool {
         self.has_cd() && self.cd != next.cd
     }
 
     /// `fixed`: the digest of all other settings.
-    #[doc(hidden)]
     #[must_use]
     pub fn of(
         fixed: [u8; 32],
@@ -261,21 +259,18 @@ impl DeviceConfig {
     }
 
     /// Whether its NICs have [ports](super::Port).
-    #[doc(hidden)]
     #[must_use]
     pub fn has_ports(&self) -> bool {
         self.port().is_some()
     }
 
     /// Whether the machine has had a filter for one MAC address, which it keeps by default.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_had_mac_filter(&self) -> bool {
         self.port() != Some(PortSince::FirstEntry)
     }
 
     /// The same with ports.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_ports(self) -> DeviceConfig {
         let port = self.port().or(Some(PortSince::Change));

@@ -36,7 +36,6 @@ impl Guest {
     }
 
     /// See [`machine::Machine::begin_digest`].
-    #[doc(hidden)]
     pub fn begin_digest(&mut self, part: Part) -> LateDigest {
         self.networks.settle();
         LateDigest {

@@ -45,7 +45,6 @@ impl DeviceConfig {
     }
 
     /// That of the guest's processor, if it is a PC.
-    #[doc(hidden)]
     #[must_use]
     pub fn revision(&self) -> Revision {
         match (self.extension.has_third_revision, self.has_ports()) {
@@ -56,7 +55,6 @@ impl DeviceConfig {
     }
 
     /// The same with open grants, and with the third revision if it `is_pc`: what `quorate guest apply` makes of a machine of 0.4.0.
-    #[doc(hidden)]
     #[must_use]
     pub fn modernized(mut self, is_pc: bool) -> DeviceConfig {
         self.extension.has_open_grants = true;
@@ -72,14 +70,12 @@ impl DeviceConfig {
     }
 
     /// Whether time can pass without a commit.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_open_grants(&self) -> bool {
         self.extension.has_open_grants
     }
 
     /// Whether it needs a program of release 0.5.0 or later.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_extended(&self) -> bool {
         self.extension != Extension::default()

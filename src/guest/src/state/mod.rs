@@ -32,9 +32,9 @@ pub(crate) mod test;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use machine::Definition;
 use machine::state::parts::{Block, Mark};
 use machine::strict::{Accesses, HalError};
-use machine::whole::{AsWhole, Definition};
 use machine::{Machine, State};
 use quorate_protocol::log::{ActRef, AgreedTime, Entry, Grant, Index, NodeId, Payload};
 use quorate_protocol::replica::cluster_state::{ClusterEvent, ClusterState};
@@ -46,27 +46,20 @@ use people::People;
 use supervisor::{Ended, Moment, Supervisor};
 
 pub use device_config::{DeviceConfig, DeviceConfigError};
-#[doc(hidden)]
 pub use digest::LateDigest;
 pub use error::GuestError;
 pub use network::{Dropped, Translation};
 pub use network_config::NetworkConfig;
-#[doc(hidden)]
 pub use outcome::append_serial;
 pub use outcome::{Effect, Outcome, Output};
-#[doc(hidden)]
 pub use port::Port;
 pub use saved::{GuestAssembly, Saved};
-#[doc(hidden)]
 pub use stopped::Care;
 pub use stopped::Stopped;
-#[doc(hidden)]
 pub use supervisor::{AgentView, FileSystem, GuestView, Restart, TRIM, Trimmed, fuzz_answers};
 
 // Names of release 0.1.0.
-#[doc(hidden)]
 pub use DeviceConfig as Outline;
-#[doc(hidden)]
 pub use DeviceConfigError as OutlineError;
 
 /// Every node votes on the digest of its state once in this much agreed time, in nanoseconds.
@@ -112,12 +105,11 @@ impl Guest {
     /// # Errors
     /// The definition, the settings or the saved machine cannot be used.
     pub fn new(
-        definition: &impl AsWhole<Definition>,
+        definition: &Definition,
         networks: &[NetworkConfig],
         saved: Option<&State>,
         genesis: &Entry,
     ) -> Result<Guest, GuestError> {
-        let definition = &*definition.whole();
         let fitted = Fitted::new(
             definition,
             networks,
@@ -160,12 +152,7 @@ impl Guest {
     ///
     /// # Errors
     /// Those of [`Guest::new`], except errors that devices find in their parts of a saved machine.
-    pub fn check(
-        definition: &impl AsWhole<Definition>,
-        networks: &[NetworkConfig],
-        saved: Option<&State>,
-    ) -> Result<(), GuestError> {
-        let definition = &*definition.whole();
+    pub fn check(definition: &Definition, networks: &[NetworkConfig], saved: Option<&State>) -> Result<(), GuestError> {
         Networks::new(networks)?;
         match saved {
             Some(state) => Ok(Machine::check(definition, state)?),
@@ -195,7 +182,6 @@ impl Guest {
     ///
     /// # Panics
     /// Like [`Guest::apply`].
-    #[doc(hidden)]
     pub fn apply_with_care(&mut self, entry: &Entry, care: Care, show: &mut dyn FnMut(&Effect)) -> Outcome {
         let mut begun = self.begin(entry);
         begun.repeated.iter().flat_map(|it| &it.effects).for_each(&mut *show);
@@ -425,7 +411,6 @@ impl Guest {
     }
 
     /// The port of each NIC, if the machine has ports.
-    #[doc(hidden)]
     pub fn ports(&self) -> impl Iterator<Item = (u8, &Port)> {
         self.networks.ports()
     }
@@ -475,7 +460,6 @@ impl Guest {
         &self.cluster_state
     }
 
-    #[doc(hidden)]
     pub fn roll(&self) -> &ClusterState {
         self.cluster_state()
     }

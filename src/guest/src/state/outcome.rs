@@ -123,7 +123,6 @@ impl Outcome {
     }
 
     /// This outcome together with an `earlier` one. The serial output of each port stays in one piece.
-    #[doc(hidden)]
     #[must_use]
     pub fn after(self, earlier: Option<Outcome>) -> Outcome {
         let Some(mut all) = earlier else { return self };
@@ -160,7 +159,6 @@ impl Outcome {
 }
 
 /// Adds the serial output that has come `later`, port by port.
-#[doc(hidden)]
 pub fn append_serial(serial: &mut Vec<machine::SerialOut>, later: Vec<machine::SerialOut>) {
     for out in later {
         match serial.iter_mut().rfind(|earlier| earlier.port == out.port) {

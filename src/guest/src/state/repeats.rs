@@ -10,14 +10,12 @@ use super::{Begun, Care, Effect, Guest, Outcome};
 
 impl Guest {
     /// How often the last entry's grant has repeated.
-    #[doc(hidden)]
     #[must_use]
     pub fn repeats(&self) -> u8 {
         self.repeats
     }
 
     /// Whether a repeat has yet to run before the `next` entry.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_repeat_before(&self, next: &Entry) -> bool {
         self.repeats < self.cluster_state.repeats_before(next)
@@ -27,7 +25,6 @@ impl Guest {
     ///
     /// # Panics
     /// Like [`Guest::begin_repeat`].
-    #[doc(hidden)]
     pub fn repeat(&mut self, care: Care, show: &mut dyn FnMut(&Effect)) -> Outcome {
         let mut begun = self.begin_repeat();
         let outputs = self.run(&mut begun, care, show);
@@ -35,7 +32,6 @@ impl Guest {
     }
 
     /// The outcome of no work: a node that has kept its guest may be told again of repeats that it has run.
-    #[doc(hidden)]
     #[must_use]
     pub fn empty_outcome(&self) -> Outcome {
         let activity = super::inputs::activity(self.machine.activity());
@@ -46,7 +42,6 @@ impl Guest {
     }
 
     /// Runs as many repeats as `other` has, which is after the same entry, as far as the log has them.
-    #[doc(hidden)]
     pub fn repeat_like(&mut self, other: &Guest) {
         let open = self.cluster_state.open_grant();
         while self.repeats < open.map_or(0, |open| open.repeats()).min(other.repeats) {
@@ -58,7 +53,6 @@ impl Guest {
     ///
     /// # Panics
     /// The last entry's grant is not open, or has no repeat left.
-    #[doc(hidden)]
     pub fn begin_repeat(&mut self) -> Begun {
         let open = self.cluster_state.open_grant();
         let open = open.filter(|open| self.repeats < open.repeats());
@@ -83,7 +77,6 @@ impl Guest {
     }
 
     /// Its second half, like [`Guest::finish`]. A failure of the machine is one of the next entry, and is voted on there.
-    #[doc(hidden)]
     pub fn finish_repeat(&mut self, begun: Begun, outputs: machine::Outputs) -> Outcome {
         let outcome = self.conclude(self.applied.next(), begun, outputs);
         Outcome { vote: false, ..outcome }

@@ -14,9 +14,9 @@
 
 use std::ops::RangeInclusive;
 
+use machine::Definition;
 use machine::state::parts::{Assembly, Hashed, Space};
 use machine::strict::Hal;
-use machine::whole::{AsWhole, Definition};
 use machine::{Machine, State, StateError};
 use quorate_protocol::log::{Entry, Index, StateDigest, Version};
 use quorate_protocol::replica::cluster_state::ClusterState;
@@ -134,12 +134,7 @@ impl Guest {
     ///
     /// # Errors
     /// The definition or the settings differ.
-    pub fn restore(
-        definition: &impl AsWhole<Definition>,
-        networks: &[NetworkConfig],
-        saved: &Saved,
-    ) -> Result<Guest, GuestError> {
-        let definition = &*definition.whole();
+    pub fn restore(definition: &Definition, networks: &[NetworkConfig], saved: &Saved) -> Result<Guest, GuestError> {
         let fitted = saved.fitted(definition, networks)?;
         saved.with(
             Machine::restore(&fitted.definition, &State(saved.machine.clone()))?,
@@ -153,12 +148,11 @@ impl Guest {
     /// # Errors
     /// The board has no strict mode, or `saved` is from another guest.
     pub fn strict(
-        definition: &impl AsWhole<Definition>,
+        definition: &Definition,
         networks: &[NetworkConfig],
         saved: &Saved,
         hal: Box<dyn Hal>,
     ) -> Result<Guest, GuestError> {
-        let definition = &*definition.whole();
         let fitted = saved.fitted(definition, networks)?;
         let machine = Machine::strict_from(&fitted.definition, &State(saved.machine.clone()), hal)?;
         saved.with(machine, fitted)
@@ -204,7 +198,6 @@ impl Guest {
     ///
     /// # Errors
     /// `description` is malformed.
-    #[doc(hidden)]
     pub fn position_in(description: &[u8]) -> Result<(Index, [u8; 32], ClusterState), GuestError> {
         let Description {
             applied, chain, rest, ..
@@ -216,7 +209,6 @@ impl Guest {
     ///
     /// # Errors
     /// Those of [`Guest::new`] that need no machine.
-    #[doc(hidden)]
     pub fn check_first(definition: &Definition, networks: &[NetworkConfig], genesis: &Entry) -> Result<(), GuestError> {
         let fitted = Fitted::new(
             definition,
@@ -230,7 +222,6 @@ impl Guest {
     ///
     /// # Errors
     /// Those of [`GuestAssembly::new`] that need no machine.
-    #[doc(hidden)]
     pub fn check_described(
         definition: &Definition,
         networks: &[NetworkConfig],
@@ -250,7 +241,6 @@ impl Guest {
         Ok(read(description)?.device_configs.map(|it| it.present().clone()))
     }
 
-    #[doc(hidden)]
     pub fn roll_in(description: &[u8]) -> Result<ClusterState, GuestError> {
         Self::cluster_state_in(description)
     }
@@ -264,7 +254,6 @@ impl Guest {
     }
 
     /// See [`machine::state::parts::is_of_former_engine`].
-    #[doc(hidden)]
     pub fn is_of_former_engine(description: &[u8]) -> Result<bool, GuestError> {
         let machine = read(description)?.description.machine;
         Ok(machine::state::parts::is_of_former_engine(&machine))
@@ -392,12 +381,7 @@ impl GuestAssembly {
     ///
     /// # Errors
     /// `definition` is invalid, or `description` does not fit it.
-    pub fn new(
-        definition: &impl AsWhole<Definition>,
-        networks: &[NetworkConfig],
-        description: &[u8],
-    ) -> Result<Self, GuestError> {
-        let definition = &*definition.whole();
+    pub fn new(definition: &Definition, networks: &[NetworkConfig], description: &[u8]) -> Result<Self, GuestError> {
         Self::by(Assembly::new, definition, networks, description)
     }
 
@@ -406,11 +390,10 @@ impl GuestAssembly {
     /// # Errors
     /// Those of [`GuestAssembly::new`].
     pub fn of_any_version(
-        definition: &impl AsWhole<Definition>,
+        definition: &Definition,
         networks: &[NetworkConfig],
         description: &[u8],
     ) -> Result<Self, GuestError> {
-        let definition = &*definition.whole();
         Self::by(Assembly::of_any_engine, definition, networks, description)
     }
 
@@ -445,7 +428,6 @@ impl GuestAssembly {
     }
 
     /// The machine's part, to give it blocks that are in a file already.
-    #[doc(hidden)]
     pub fn machine(&mut self) -> &mut Assembly {
         &mut self.machine
     }

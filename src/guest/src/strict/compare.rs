@@ -10,7 +10,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use machine::strict::{Hal, HalError, Operation, Resource};
-use machine::whole::AsWhole;
 use quorate_protocol::log::{AgreedTime, Entry, Grant, LogError, Term};
 use quorate_protocol::replica::Activity;
 use serde::Serialize;
@@ -87,15 +86,14 @@ impl Comparison {
     /// # Errors
     /// A guest cannot be made, or its rows cannot be reached.
     pub fn new(
-        cluster: &impl AsWhole<Cluster>,
+        cluster: &Cluster,
         files: &GuestFiles,
         after: u64,
         hal: impl FnOnce() -> Result<Box<dyn Hal>, LogError>,
     ) -> Result<Comparison, CompareError> {
-        let cluster = &*cluster.whole();
         let digest = cluster.digest(files.hashes());
         let genesis = Entry::genesis(digest.digest, AgreedTime::default());
-        let definition = files.whole_definition(cluster, &genesis);
+        let definition = files.definition(cluster, &genesis);
         let networks = networks(cluster);
         let guest_error = |error: GuestError| CompareError::Solo(error.into());
         let mut fast = Guest::new(&definition, &networks, files.saved(), &genesis).map_err(guest_error)?;

@@ -121,14 +121,12 @@ impl fmt::Display for NodeState {
 
 impl NodeState {
     /// Whether the node executes the log, and so takes part in a change of the settings.
-    #[doc(hidden)]
     #[must_use]
     pub fn follows(self) -> bool {
         matches!(self, NodeState::Ready | NodeState::Draining | NodeState::EdgeUnfit)
     }
 
     /// Whether whoever says this of a node has no link to it.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_unheard(self) -> bool {
         matches!(self, NodeState::LostLink | NodeState::Lost | NodeState::Unknown)

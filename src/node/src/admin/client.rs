@@ -14,7 +14,7 @@ use serde::de::DeserializeOwned;
 
 use super::WholeStatus;
 use super::drill::{Consent, DrillRequest};
-use super::request::AnyRequest;
+use super::request::Request;
 use super::{AdminError, Authority, DigestAt, MoveChecks, Readmitted, Reply, Status};
 
 /// A status of the largest cluster has some KB.
@@ -34,7 +34,6 @@ pub fn status(path: &Path) -> Result<Status, AdminError> {
 ///
 /// # Errors
 /// See [`Client::status`].
-#[doc(hidden)]
 pub fn whole_status(path: &Path) -> Result<WholeStatus, AdminError> {
     Client::connect(path)?.whole_status()
 }
@@ -80,16 +79,15 @@ impl Client {
     /// # Errors
     /// As all requests: the connection broke, the node refused, or its answer is not understood.
     pub fn status(mut self) -> Result<Status, AdminError> {
-        self.ask(&AnyRequest::Status {})
+        self.ask(&Request::Status {})
     }
 
     /// The same with all that the node knows.
     ///
     /// # Errors
     /// See [`Client::status`].
-    #[doc(hidden)]
     pub fn whole_status(mut self) -> Result<WholeStatus, AdminError> {
-        let answer: serde_json::Value = self.ask(&AnyRequest::Status {})?;
+        let answer: serde_json::Value = self.ask(&Request::Status {})?;
         WholeStatus::read(&answer).map_err(|error| AdminError::Malformed(error.to_string()))
     }
 
@@ -97,10 +95,9 @@ impl Client {
     ///
     /// # Errors
     /// See [`Client::status`].
-    #[doc(hidden)]
     pub fn knows_ports(mut self) -> Result<bool, AdminError> {
         Ok(self
-            .ask::<serde_json::Value>(&AnyRequest::Status {})?
+            .ask::<serde_json::Value>(&Request::Status {})?
             .get("paths")
             .is_some())
     }
@@ -110,7 +107,7 @@ impl Client {
     /// # Errors
     /// See [`Client::status`]; also if the node does not know the digest at that entry.
     pub fn digest(mut self, at: Option<u64>) -> Result<DigestAt, AdminError> {
-        self.ask(&AnyRequest::Digest { at })
+        self.ask(&Request::Digest { at })
     }
 
     /// Who may type at the console, reset the board and readmit nodes.
@@ -118,7 +115,7 @@ impl Client {
     /// # Errors
     /// See [`Client::status`].
     pub fn operators(mut self) -> Result<Authority, AdminError> {
-        self.ask(&AnyRequest::Operators {})
+        self.ask(&Request::Operators {})
     }
 
     /// The guest's disks and cards, if the log names them.
@@ -126,10 +123,9 @@ impl Client {
     /// # Errors
     /// See [`Client::status`].
     pub fn device_config(mut self) -> Result<Option<EncodedDeviceConfig>, AdminError> {
-        self.ask(&AnyRequest::Outline {})
+        self.ask(&Request::Outline {})
     }
 
-    #[doc(hidden)]
     pub fn outline(self) -> Result<Option<EncodedDeviceConfig>, AdminError> {
         self.device_config()
     }
@@ -140,14 +136,13 @@ impl Client {
     /// See [`Client::status`]; also if the board has no such button.
     pub fn press(mut self, button: Button, order: Option<Order>) -> Result<(), AdminError> {
         let order = order.map(Box::new);
-        self.ask(&AnyRequest::Press { button, order })
+        self.ask(&Request::Press { button, order })
     }
 
     /// Lets the guest's agent trim its file systems; `order`: the same, signed, if there are operators.
-    #[doc(hidden)]
     pub fn trim(mut self, order: Option<Order>) -> Result<(), AdminError> {
         let order = order.map(Box::new);
-        self.ask(&AnyRequest::Trim { order })
+        self.ask(&Request::Trim { order })
     }
 
     /// Changes the guest's size. `order`: the same, signed by an operator, if there are any.
@@ -156,7 +151,7 @@ impl Client {
     /// See [`Client::status`].
     pub fn resize(mut self, size: Size, order: Option<Order>) -> Result<(), AdminError> {
         let order = order.map(Box::new);
-        self.ask(&AnyRequest::Resize { size, order })
+        self.ask(&Request::Resize { size, order })
     }
 
     /// The guest's named snapshots, the oldest first.
@@ -164,7 +159,7 @@ impl Client {
     /// # Errors
     /// See [`Client::status`].
     pub fn snapshots(mut self) -> Result<Vec<machine::SnapshotInfo>, AdminError> {
-        self.ask(&AnyRequest::Snapshots {})
+        self.ask(&Request::Snapshots {})
     }
 
     /// Creates, reverts to or deletes a snapshot; `order`: the same, signed, if there are operators.
@@ -173,7 +168,7 @@ impl Client {
     /// See [`Client::status`].
     pub fn snapshot(mut self, command: SnapshotCommand, order: Option<Order>) -> Result<(), AdminError> {
         let order = order.map(Box::new);
-        self.ask(&AnyRequest::Snapshot { command, order })
+        self.ask(&Request::Snapshot { command, order })
     }
 
     /// The cluster's settings.
@@ -181,7 +176,7 @@ impl Client {
     /// # Errors
     /// See [`Client::status`].
     pub fn settings(mut self) -> Result<super::SettingsStatus, AdminError> {
-        self.ask(&AnyRequest::Settings {})
+        self.ask(&Request::Settings {})
     }
 
     /// Tells the node that this host has made a backup of the machine after entry `index`.
@@ -189,7 +184,7 @@ impl Client {
     /// # Errors
     /// See [`Client::status`].
     pub fn backed_up(mut self, index: u64) -> Result<(), AdminError> {
-        self.ask(&AnyRequest::BackedUp { index })
+        self.ask(&Request::BackedUp { index })
     }
 
     /// Takes a step of an upgrade; `order`: the same, signed, if there are operators.
@@ -198,7 +193,7 @@ impl Client {
     /// See [`Client::status`].
     pub fn upgrade(mut self, step: Step, order: Option<Order>) -> Result<(), AdminError> {
         let order = order.map(Box::new);
-        self.ask(&AnyRequest::Upgrade { step, order })
+        self.ask(&Request::Upgrade { step, order })
     }
 
     /// Takes the node out of service: for `for_s` seconds, or until it is put back. With `force`, also if no other node
@@ -207,7 +202,7 @@ impl Client {
     /// # Errors
     /// See [`Client::status`].
     pub fn drain(mut self, for_s: Option<u64>, force: bool) -> Result<(), AdminError> {
-        self.ask(&AnyRequest::Drain { for_s, force })
+        self.ask(&Request::Drain { for_s, force })
     }
 
     /// Puts it back into service.
@@ -215,7 +210,7 @@ impl Client {
     /// # Errors
     /// See [`Client::status`].
     pub fn undrain(mut self) -> Result<(), AdminError> {
-        self.ask(&AnyRequest::Undrain {})
+        self.ask(&Request::Undrain {})
     }
 
     /// Lets an evicted node come back, and waits until the log confirms this. `order`: of an operator, if there are any.
@@ -224,7 +219,7 @@ impl Client {
     /// See [`Client::status`]; also if the log does not confirm it in time.
     pub fn readmit(mut self, node: &str, order: Option<Order>) -> Result<Readmitted, AdminError> {
         let (node, order) = (node.to_owned(), order.map(Box::new));
-        self.ask(&AnyRequest::Readmit { node, order })
+        self.ask(&Request::Readmit { node, order })
     }
 
     /// Tells all nodes of the store to which the machine is about to move. Returns what they have answered so far.
@@ -233,7 +228,7 @@ impl Client {
     /// See [`Client::status`].
     pub fn announce_move(mut self, notice: &MoveNotice) -> Result<MoveChecks, AdminError> {
         let notice = Box::new(notice.clone());
-        self.ask(&AnyRequest::Move { notice })
+        self.ask(&Request::Move { notice })
     }
 
     /// The serial console: output to read, input to write.
@@ -241,7 +236,7 @@ impl Client {
     /// # Errors
     /// See [`Client::status`].
     pub fn console(self) -> Result<Stream, AdminError> {
-        self.stream(&AnyRequest::Console { order: None })
+        self.stream(&Request::Console { order: None })
     }
 
     /// The serial console for an operator, who writes with [`Input::order`]. `dry_run`: see
@@ -251,7 +246,7 @@ impl Client {
     /// See [`Client::status`]; also if the operator's orders would not count.
     pub fn console_of(self, dry_run: Order) -> Result<Stream, AdminError> {
         let order = Some(Box::new(dry_run));
-        self.stream(&AnyRequest::Console { order })
+        self.stream(&Request::Console { order })
     }
 
     /// A connection on which the node serves the screen of `seat` to a VNC viewer.
@@ -261,7 +256,7 @@ impl Client {
     pub fn screen(mut self, seat: u8) -> Result<UnixStream, AdminError> {
         // What follows the answer must stay in the socket.
         self.stream = BufReader::with_capacity(1, self.stream.into_inner());
-        Ok(self.stream(&AnyRequest::Screen { seat })?.0.into_inner())
+        Ok(self.stream(&Request::Screen { seat })?.0.into_inner())
     }
 
     /// Packets as pcapng.
@@ -269,10 +264,10 @@ impl Client {
     /// # Errors
     /// See [`Client::status`].
     pub fn capture(self) -> Result<Stream, AdminError> {
-        self.stream(&AnyRequest::Capture {})
+        self.stream(&Request::Capture {})
     }
 
-    fn stream(mut self, request: &AnyRequest) -> Result<Stream, AdminError> {
+    fn stream(mut self, request: &Request) -> Result<Stream, AdminError> {
         self.ask::<()>(request)?;
         self.stream
             .get_ref()
@@ -286,7 +281,7 @@ impl Client {
     /// # Errors
     /// See [`Client::status`].
     pub fn flows(mut self, after: Option<(u8, u64)>) -> Result<Vec<super::FlowStatus>, AdminError> {
-        self.ask(&AnyRequest::Flows { after })
+        self.ask(&Request::Flows { after })
     }
 
     /// Lines that say whether the node is the speaker.
@@ -294,35 +289,32 @@ impl Client {
     /// # Errors
     /// See [`Client::status`].
     pub fn speaking(self) -> Result<Stream, AdminError> {
-        self.stream(&AnyRequest::Speaking {})
+        self.stream(&Request::Speaking {})
     }
 
     /// Asks all nodes for a round of a drill.
     ///
     /// # Errors
     /// See [`Client::status`].
-    #[doc(hidden)]
     pub fn drill(mut self, request: &DrillRequest) -> Result<Consent, AdminError> {
         let DrillRequest { drill, number, node } = request.clone();
-        self.ask(&AnyRequest::Drill { drill, number, node })
+        self.ask(&Request::Drill { drill, number, node })
     }
 
     /// Whether a backup should wait for a checkpoint. Ask again until it need not.
     ///
     /// # Errors
     /// See [`Client::status`].
-    #[doc(hidden)]
     pub fn awaits_checkpoint(mut self) -> Result<bool, AdminError> {
-        self.ask(&AnyRequest::Checkpoint { always: false })
+        self.ask(&Request::Checkpoint { always: false })
     }
 
     /// Asks for a checkpoint, unless the settings name an interval.
     ///
     /// # Errors
     /// See [`Client::status`].
-    #[doc(hidden)]
     pub fn wish_checkpoint(mut self) -> Result<(), AdminError> {
-        self.ask::<bool>(&AnyRequest::Checkpoint { always: true }).map(drop)
+        self.ask::<bool>(&Request::Checkpoint { always: true }).map(drop)
     }
 
     fn ask<T: DeserializeOwned>(&mut self, request: &impl Serialize) -> Result<T, AdminError> {

@@ -9,13 +9,11 @@
 //! ([`AdminBackend`]), and `cli` prints them.
 
 pub mod client;
-#[doc(hidden)]
 pub mod drill;
 mod feed;
 mod memory;
 mod network;
 mod nodes;
-#[doc(hidden)]
 pub mod probes;
 mod protocol;
 mod request;
@@ -24,7 +22,6 @@ mod settings;
 mod status;
 mod successor;
 mod upgrade;
-#[doc(hidden)]
 pub mod waits;
 
 #[cfg(test)]
@@ -44,13 +41,11 @@ pub use protocol::{
     Authority, DigestAt, DiskStatus, EdgeStatus, MoveChecks, NodeRole, PeerStatus, Readmitted, Reply, Service,
     SnapshotStatus, StoppedMachine, WebSite, unword, word,
 };
-#[doc(inline)]
 pub use quorate_membership::report::NodeState;
 pub use request::Request;
 pub use server::AdminServer;
 pub use settings::SettingsStatus;
 pub use status::Status;
-#[doc(hidden)]
 pub use status::{PERCENTILE_SAMPLES, WholeStatus};
 pub use upgrade::{Process, ProposalStatus, TriedStatus, UpgradeStatus};
 
@@ -70,7 +65,6 @@ pub trait AdminBackend: Send + Sync + 'static {
     /// How the node is.
     fn status(&self) -> impl Future<Output = Result<Status, Refusal>> + Send;
     /// The same with all that it knows.
-    #[doc(hidden)]
     fn whole_status(&self) -> impl Future<Output = Result<WholeStatus, Refusal>> + Send {
         async {
             Ok(WholeStatus {
@@ -80,7 +74,6 @@ pub trait AdminBackend: Send + Sync + 'static {
         }
     }
     /// The directory of this host's recorder.
-    #[doc(hidden)]
     fn recorder(&self) -> Option<&quorate_host::recorder::Directory> {
         None
     }
@@ -113,17 +106,14 @@ pub trait AdminBackend: Send + Sync + 'static {
         None
     }
     /// What its responder is to probe, and has found.
-    #[doc(hidden)]
     fn probes(&self) -> Option<&probes::Probes> {
         None
     }
     /// Whether a backup should wait for a checkpoint, which the node then asks for. With `always`, it asks in any case.
-    #[doc(hidden)]
     fn checkpoint(&self, _always: bool) -> impl Future<Output = Result<bool, Refusal>> + Send {
         async { Ok(false) }
     }
     /// Ask all nodes for a round of a drill.
-    #[doc(hidden)]
     fn drill(&self, _request: drill::DrillRequest) -> impl Future<Output = Result<drill::Consent, Refusal>> + Send {
         async { Err(Refusal("it is waiting for the database".into())) }
     }

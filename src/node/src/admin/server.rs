@@ -18,7 +18,7 @@ use tokio::time::timeout;
 
 use super::drill::DrillRequest;
 use super::probes::Instructions;
-use super::request::AnyRequest;
+use super::request::Request;
 use super::{AdminBackend, AdminError, CONSOLE_PORT, Feed, Received, Refusal, Reply, UNKNOWN_REQUEST};
 use crate::screen::{self, Access};
 
@@ -151,54 +151,54 @@ async fn answer<B: AdminBackend>(stream: UnixStream, backend: &B) -> io::Result<
         }
     };
     match request {
-        AnyRequest::Status {} => reply(stream.get_mut(), backend.whole_status().await).await,
-        AnyRequest::Checkpoint { always } => reply(stream.get_mut(), backend.checkpoint(always).await).await,
-        AnyRequest::Drill { drill, number, node } => {
+        Request::Status {} => reply(stream.get_mut(), backend.whole_status().await).await,
+        Request::Checkpoint { always } => reply(stream.get_mut(), backend.checkpoint(always).await).await,
+        Request::Drill { drill, number, node } => {
             reply(
                 stream.get_mut(),
                 backend.drill(DrillRequest { drill, number, node }).await,
             )
             .await
         }
-        AnyRequest::Digest { at } => reply(stream.get_mut(), backend.digest(at.map(Index)).await).await,
-        AnyRequest::Press { button, order } => {
+        Request::Digest { at } => reply(stream.get_mut(), backend.digest(at.map(Index)).await).await,
+        Request::Press { button, order } => {
             let payload = order.map_or(Payload::Button(button), Payload::Order);
             reply(stream.get_mut(), backend.offer(payload).await).await
         }
-        AnyRequest::Trim { order } => {
+        Request::Trim { order } => {
             let (port, bytes) = (machine::AGENT_PORT, quorate_guest::state::TRIM.to_vec());
             let payload = order.map_or(Payload::Serial { port, bytes }, Payload::Order);
             reply(stream.get_mut(), backend.offer(payload).await).await
         }
-        AnyRequest::Resize { size, order } => {
+        Request::Resize { size, order } => {
             let payload = order.map_or(Payload::Resize(size), Payload::Order);
             reply(stream.get_mut(), backend.offer(payload).await).await
         }
-        AnyRequest::Upgrade { step, order } => {
+        Request::Upgrade { step, order } => {
             let payload = order.map_or(Payload::Upgrade(step), Payload::Order);
             reply(stream.get_mut(), backend.offer(payload).await).await
         }
-        AnyRequest::Snapshots {} => reply(stream.get_mut(), backend.snapshots().await).await,
-        AnyRequest::Snapshot { command, order } => {
+        Request::Snapshots {} => reply(stream.get_mut(), backend.snapshots().await).await,
+        Request::Snapshot { command, order } => {
             let payload = order.map_or(Payload::SnapshotCommand(command), Payload::Order);
             reply(stream.get_mut(), backend.offer(payload).await).await
         }
-        AnyRequest::Settings {} => reply(stream.get_mut(), backend.settings().await).await,
-        AnyRequest::BackedUp { index } => reply(stream.get_mut(), backend.backed_up(index).await).await,
-        AnyRequest::Operators {} => reply(stream.get_mut(), backend.operators().await).await,
-        AnyRequest::Outline {} => reply(stream.get_mut(), Ok(backend.outline())).await,
-        AnyRequest::Flows { after } => reply(stream.get_mut(), backend.flows(after).await).await,
-        AnyRequest::Speaking {} => instruct_responder(stream, backend).await,
-        AnyRequest::Drain { for_s, force } => {
+        Request::Settings {} => reply(stream.get_mut(), backend.settings().await).await,
+        Request::BackedUp { index } => reply(stream.get_mut(), backend.backed_up(index).await).await,
+        Request::Operators {} => reply(stream.get_mut(), backend.operators().await).await,
+        Request::Outline {} => reply(stream.get_mut(), Ok(backend.outline())).await,
+        Request::Flows { after } => reply(stream.get_mut(), backend.flows(after).await).await,
+        Request::Speaking {} => instruct_responder(stream, backend).await,
+        Request::Drain { for_s, force } => {
             let drained = backend.drain(for_s.map(Duration::from_secs), force).await;
             reply(stream.get_mut(), drained).await
         }
-        AnyRequest::Undrain {} => reply(stream.get_mut(), backend.undrain().await).await,
-        AnyRequest::Readmit { node, order } => reply(stream.get_mut(), backend.readmit(node, order).await).await,
-        AnyRequest::Move { notice } => reply(stream.get_mut(), backend.announce_move(*notice).await).await,
-        AnyRequest::Console { order } => console(stream, order, backend).await,
-        AnyRequest::Screen { seat } => show(stream, seat, backend).await,
-        AnyRequest::Capture {} => {
+        Request::Undrain {} => reply(stream.get_mut(), backend.undrain().await).await,
+        Request::Readmit { node, order } => reply(stream.get_mut(), backend.readmit(node, order).await).await,
+        Request::Move { notice } => reply(stream.get_mut(), backend.announce_move(*notice).await).await,
+        Request::Console { order } => console(stream, order, backend).await,
+        Request::Screen { seat } => show(stream, seat, backend).await,
+        Request::Capture {} => {
             reply(stream.get_mut(), Ok(())).await?;
             let (mut input, mut output) = tokio::io::split(stream);
             tokio::select! {

@@ -27,13 +27,6 @@ macro_rules! successor {
             }
         }
     };
-    ($(#[$about:meta])* enum $released:ident { $($variants:tt)* } enum $whole:ident { $($added:tt)* }) => {
-        $(#[$about])*
-        pub enum $released { $($variants)* }
-
-        $(#[$about])*
-        pub(super) enum $whole { $($variants)* $($added)* }
-    };
 }
 
 pub(super) use successor;

@@ -13,7 +13,6 @@ mod routers;
 
 use std::net::IpAddr;
 
-use machine::whole::AsWhole;
 use netbridge::LinkWatch;
 use netbridge::discovery::Prefix;
 use netbridge::lan::Claim;
@@ -21,10 +20,8 @@ use nix::net::if_::{if_indextoname, if_nameindex, if_nametoindex};
 
 pub(crate) use interfaces::ip;
 pub use interfaces::{Interface, interfaces};
-#[doc(hidden)]
 pub use probing::probe_tag;
 pub use responder::{Beside, Responder};
-#[doc(hidden)]
 pub use routers::Router;
 
 use quorate_guest::settings::{Config, all_external, routed_prefix};
@@ -42,8 +39,7 @@ pub struct Floating {
 
 /// The external addresses of one of the guest's NICs, without the dummy address of one that has only IPv6.
 #[must_use]
-pub fn external(config: &impl AsWhole<Config>, nic: usize) -> Vec<IpAddr> {
-    let config = &*config.whole();
+pub fn external(config: &Config, nic: usize) -> Vec<IpAddr> {
     let network = &config.cluster.networks[nic];
     let nat = network.translation();
     let all = nat.into_iter().flat_map(|nat| all_external(nat, &network.options));
@@ -52,15 +48,13 @@ pub fn external(config: &impl AsWhole<Config>, nic: usize) -> Vec<IpAddr> {
 
 /// What floats on this host's interfaces now. A TAP in a bridge answers for itself, and a node's own address does not float.
 #[must_use]
-pub fn floating(config: &impl AsWhole<Config>) -> Vec<Floating> {
-    let config = &*config.whole();
+pub fn floating(config: &Config) -> Vec<Floating> {
     floating_among(config, |nic| external(config, nic))
 }
 
 /// The same, where each NIC has these `external` addresses.
 #[must_use]
-pub fn floating_among(config: &impl AsWhole<Config>, external: impl Fn(usize) -> Vec<IpAddr>) -> Vec<Floating> {
-    let config = &*config.whole();
+pub fn floating_among(config: &Config, external: impl Fn(usize) -> Vec<IpAddr>) -> Vec<Floating> {
     let mut interfaces = interfaces();
     let is_tap = |name: &String| {
         config
@@ -106,8 +100,7 @@ pub fn floating_among(config: &impl AsWhole<Config>, external: impl Fn(usize) ->
 /// The interfaces through which this host's clients come, as far as it can tell: those with floating addresses, and the only port
 /// of the guest's bridge.
 #[must_use]
-pub fn uplinks(config: &impl AsWhole<Config>) -> Vec<String> {
-    let config = &*config.whole();
+pub fn uplinks(config: &Config) -> Vec<String> {
     let only_port = |bridge: &String| {
         let (watch, index) = (LinkWatch::new().ok()?, if_nametoindex(bridge.as_str()).ok()?);
         let all = if_nameindex().ok()?;

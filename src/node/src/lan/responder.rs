@@ -7,7 +7,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use machine::whole::AsWhole;
 use netbridge::Mac;
 use netbridge::lan::{Announcements, Claim, Heard, Lan};
 use nix::poll::{PollFd, PollFlags, poll};
@@ -79,8 +78,7 @@ impl Beside {
     ///
     /// # Errors
     /// The host cannot make a thread.
-    pub fn start(config: impl AsWhole<Config>) -> io::Result<Beside> {
-        let config = config.whole().into_owned();
+    pub fn start(config: Config) -> io::Result<Beside> {
         let alive = Arc::new(());
         let wanted = Arc::downgrade(&alive);
         std::thread::Builder::new().name("responder".into()).spawn(move || {
@@ -94,8 +92,7 @@ impl Beside {
 impl Responder {
     /// For the node with these settings, which need not run yet.
     #[must_use]
-    pub fn new(config: &impl AsWhole<Config>) -> Responder {
-        let config = &*config.whole();
+    pub fn new(config: &Config) -> Responder {
         let mut probing = Probing::new();
         probing.follow(config);
         Responder {
@@ -122,7 +119,6 @@ impl Responder {
     }
 
     /// The settings have been edited, and may have more NICs. Those with anycast are probed through these `routers`.
-    #[doc(hidden)]
     pub fn follow(&mut self, config: &Config, routers: Vec<Router>) {
         self.routers = routers;
         self.probing.follow(config);

@@ -36,11 +36,9 @@ use outer::{Handed, Job, Meter, Orders, Relay, Standstill};
 pub use inner::RunningGuest;
 pub(super) use messages::Compared;
 pub(super) use outer::{GuestProcess, InExecutor, Notice};
-#[doc(hidden)]
 pub use {inner::main, outer::launch::use_processes};
 
 // Names of release 0.1.0.
-#[doc(hidden)]
 pub use RunningGuest as Warm;
 
 /// Where a digest goes. The client may have hung up: then there is nobody to tell.

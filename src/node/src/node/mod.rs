@@ -97,15 +97,12 @@ pub use error::NodeError;
 pub use hook::check_hooks;
 pub use process::run;
 pub use resources::free_bytes;
-#[doc(hidden)]
 pub use resources::{Sizes, of_host};
-#[doc(hidden)]
 pub use snapshot_times::snapshot_times_file;
 pub use upgrade::Launch;
 pub use watched::HANGS_AFTER;
 
 // Names of release 0.1.0.
-#[doc(hidden)]
 pub use scheduling as courtesy;
 
 /// After so long without an input for the guest, the loop looks around less often.

@@ -1,7 +1,6 @@
 //! The life of a node's process: it is the node, and after a cutover it may supervise its successor.
 
 use futures_util::future::LocalBoxFuture;
-use machine::whole::AsWhole;
 use quorate_guest::settings::Config;
 use tokio::sync::mpsc;
 
@@ -14,11 +13,7 @@ use super::{NodeError, Shutdown};
 /// # Errors
 /// The node cannot start, or an invariant is violated while it runs. An unreachable database is not an error: the node
 /// waits for it.
-pub async fn run(
-    config: impl AsWhole<Config>,
-    launch: Launch,
-    shutdown: mpsc::Receiver<Shutdown>,
-) -> Result<(), NodeError> {
+pub async fn run(config: Config, launch: Launch, shutdown: mpsc::Receiver<Shutdown>) -> Result<(), NodeError> {
     // An `async fn` is compiled in the crate that awaits it. Behind a plain function, the node is compiled here.
     fn boxed(
         config: Config,
@@ -27,7 +22,7 @@ pub async fn run(
     ) -> LocalBoxFuture<'static, Result<(), NodeError>> {
         Box::pin(serve_and_supervise(config, launch, shutdown))
     }
-    boxed(config.whole().into_owned(), launch, shutdown).await
+    boxed(config, launch, shutdown).await
 }
 
 async fn serve_and_supervise(

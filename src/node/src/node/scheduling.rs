@@ -24,7 +24,6 @@ use thread_priority::{
 };
 
 // Names of release 0.1.0.
-#[doc(hidden)]
 pub use ExecutorPriority as Polite;
 
 /// By how much a thread that works in the background for good is nicer than the others.

@@ -24,7 +24,6 @@ mod session;
 mod test;
 
 pub use frame_capture::FrameCapture;
-#[doc(hidden)]
 pub use frame_capture::FrameCapture as Camera;
 pub use png::png;
 pub use relay::relay;

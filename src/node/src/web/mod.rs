@@ -6,7 +6,6 @@
 //! All this runs on a thread of its own, so that no handshake delays the main loop. It knows the node only as a [`Host`].
 
 mod allowance;
-#[doc(hidden)]
 pub mod certificate;
 mod console;
 mod login;
@@ -27,7 +26,6 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use bytes::Bytes;
-use machine::whole::AsWhole;
 use quorate_guest::settings::{Config, ConfigError, Web};
 use quorate_protocol::log::{AgreedTime, Anchor, Chain, Index, Operator, Payload};
 pub use tls::acceptor;
@@ -113,13 +111,7 @@ impl Server {
     ///
     /// # Errors
     /// The certificate or a key cannot be used, or the address is not free.
-    pub fn start<H: Host>(
-        config: &impl AsWhole<Config>,
-        settings: &impl AsWhole<Web>,
-        host: Arc<H>,
-    ) -> Result<Server, WebError> {
-        let config = &*config.whole();
-        let settings = &*settings.whole();
+    pub fn start<H: Host>(config: &Config, settings: &Web, host: Arc<H>) -> Result<Server, WebError> {
         let transcript = Arc::new(Transcript::default());
         let site = Arc::new(Site {
             host,

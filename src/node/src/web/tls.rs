@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use machine::whole::AsWhole;
 use quorate_guest::settings::web::Certificate;
 use quorate_guest::settings::{Config, ConfigError, Web};
 use tokio_rustls::TlsAcceptor;
@@ -13,8 +12,8 @@ use super::certificate::SelfSigned;
 ///
 /// # Errors
 /// They cannot be read or do not belong together, or everybody can read the key.
-pub fn acceptor(web: &impl AsWhole<Web>) -> Result<TlsAcceptor, ConfigError> {
-    with(&web.whole().certificate.clone().unwrap_or_default())
+pub fn acceptor(web: &Web) -> Result<TlsAcceptor, ConfigError> {
+    with(&web.certificate.clone().unwrap_or_default())
 }
 
 fn with(files: &Certificate) -> Result<TlsAcceptor, ConfigError> {

@@ -272,7 +272,6 @@ impl Entry {
     }
 
     /// The same for an entry that has been a row before: the result is not decoded again, which would take most of the time.
-    #[doc(hidden)]
     pub fn to_row_again(&self) -> Row {
         let flags = if self.config.is_some() { FLAG_GENESIS } else { 0 };
         let mut bytes = Vec::with_capacity(HEADER_BYTES + self.payload_bytes_max());

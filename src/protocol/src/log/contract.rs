@@ -165,10 +165,8 @@ pub trait Log: Send + Sync + 'static {
         1
     }
     /// While this `is_needed`, appends use nothing that an earlier release cannot read.
-    #[doc(hidden)]
     fn write_as_before(&self, _is_needed: bool) {}
     /// A short name for the entry of the recent append `id`, if the store has sent that to `host`.
-    #[doc(hidden)]
     fn stub_for(&self, _host: &str, _id: u128) -> Option<Vec<u8>> {
         None
     }

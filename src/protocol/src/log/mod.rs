@@ -23,7 +23,6 @@ mod contract;
 pub mod entry;
 mod memory;
 pub mod moving;
-#[doc(hidden)]
 pub mod octets;
 pub mod order;
 pub mod pass;
@@ -50,7 +49,6 @@ pub use upgrade::{EncodedDeviceConfig, Finding, Step, Version};
 use serde::{Deserialize, Serialize};
 
 // Names of release 0.1.0.
-#[doc(hidden)]
 pub use EncodedDeviceConfig as EncodedOutline;
 
 /// Position of an entry in the log. 0 is the genesis entry.

@@ -11,9 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::{Index, Proposal};
 
 // Names of release 0.1.0.
-#[doc(hidden)]
 pub use DeviceConfigTooLong as OutlineTooLong;
-#[doc(hidden)]
 pub use EncodedDeviceConfig as EncodedOutline;
 
 /// Most bytes of a version's name.
@@ -101,7 +99,6 @@ impl EncodedDeviceConfig {
     }
 
     /// Whether the log has open grants from now on: the only part that concerns the agreement. Format 4 begins with it.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_open_grants(&self) -> bool {
         self.0.starts_with(&[4, u8::from(true)])
@@ -150,7 +147,6 @@ impl Step {
         }
     }
 
-    #[doc(hidden)]
     pub fn outline(&self) -> Option<&EncodedDeviceConfig> {
         self.device_config()
     }

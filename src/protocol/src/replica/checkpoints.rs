@@ -7,7 +7,6 @@ use super::context::context;
 use super::demand::Demand;
 use super::need::{Budget, Unsaved};
 
-#[doc(hidden)]
 impl Replica {
     /// With a budget, the interval of the settings is only the shortest one.
     #[must_use]

@@ -35,7 +35,6 @@ pub enum HorizonAction {
 
 impl Replica {
     /// The shell takes the [`HorizonAction`]s. Without this, a sequencer appends an entry for each grant.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_horizons(mut self) -> Replica {
         self.horizon_actions = Some(Vec::new());
@@ -43,13 +42,11 @@ impl Replica {
     }
 
     /// What the last event has brought.
-    #[doc(hidden)]
     pub fn take_horizon_actions(&mut self) -> Vec<HorizonAction> {
         self.horizon_actions.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
     /// `node` has announced `horizon`. It takes effect at the next event.
-    #[doc(hidden)]
     pub fn hear_horizon(&mut self, node: NodeId, horizon: Horizon) {
         self.follower.note_horizon(node, horizon);
     }

@@ -6,7 +6,6 @@ use super::real_time::RealTime;
 use super::roles::RoleState;
 use super::{Now, Replica, confirmation};
 
-#[doc(hidden)]
 impl Replica {
     /// The newest verdict.
     pub fn note_fitnesses(&mut self, fitnesses: Fitnesses) {

@@ -80,18 +80,14 @@ mod throttle;
 mod votes;
 
 pub use bandwidth::Bandwidth;
-#[doc(hidden)]
 pub use clock::OWED_NS_MAX;
 pub use commit_notice::Abridged;
 pub use contract::*;
-#[doc(hidden)]
 pub use failure_detector::Fitnesses;
 pub use failure_detector::{PeerStatus, PeerView};
 pub use fair::flow_of;
 pub use follower::{FollowError, Start};
-#[doc(hidden)]
 pub use horizon::{Horizon, HorizonAction};
-#[doc(hidden)]
 pub use need::{Budget, Unsaved};
 pub use throttle::CHECKPOINT_BYTES;
 pub use votes::Votes;
@@ -124,7 +120,6 @@ use stored::Stored;
 use tenure::Tenure;
 
 // Names of release 0.1.0.
-#[doc(hidden)]
 pub use cluster_state as roll;
 
 /// One node's part in the agreement.
@@ -207,7 +202,6 @@ impl Replica {
     }
 
     /// The caller should have run at `due`, and has not run before `now`. It tells this before the next event.
-    #[doc(hidden)]
     pub fn note_delay(&mut self, due: Mono, now: Mono) {
         self.holder.discount(now.since(due.max(self.now.mono)));
     }
@@ -319,7 +313,6 @@ impl Replica {
         self.follower.cluster_state()
     }
 
-    #[doc(hidden)]
     pub fn roll(&self) -> &ClusterState {
         self.cluster_state()
     }

@@ -15,7 +15,6 @@ const IF_REPLACED: &str = "if that node got a new host while this one was away, 
 
 impl Replica {
     /// Whether `error` says that the store has removed entries which this node lacks. It must then start again from a checkpoint.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_left_behind(&self, error: &LogError) -> bool {
         matches!(error, LogError::Trimmed { oldest, .. } if *oldest > self.committed())

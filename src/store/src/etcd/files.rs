@@ -21,7 +21,6 @@ use crate::checked::{self, CheckedFile, Hashes, PIECE_BYTES, hole_end, read_padd
 use crate::rpc::Refusal;
 
 /// A node keeps the files that it has fetched in `STATE_DIR/MACHINE.files`, where its member finds them.
-#[doc(hidden)]
 pub const DIRECTORY_EXTENSION: &str = "files";
 /// A file's table is read again after this time.
 const TABLE_FOR: Duration = Duration::from_secs(5);
@@ -141,7 +140,6 @@ impl Sender {
 }
 
 /// The piece of the file `name` with this `number` and `hash`, from the member that sends it first.
-#[doc(hidden)]
 pub async fn piece(url: &str, name: &str, (number, hash): (u64, [u8; 32]), time_limit: Duration) -> Option<Vec<u8>> {
     let (client, name, has) = (&Client::of(url).ok()?, name.to_owned(), [0; 32]);
     let asked = &Request::File { name, number, has };
@@ -155,7 +153,6 @@ pub async fn piece(url: &str, name: &str, (number, hash): (u64, [u8; 32]), time_
 }
 
 /// The hashes of the file `name`, from the member that sends them first.
-#[doc(hidden)]
 pub async fn hashes(url: &str, name: String, time_limit: Duration) -> Option<Hashes> {
     let (client, asked) = (&Client::of(url).ok()?, &Request::Hashes { name });
     let ask = |member: &usize| Box::pin(request::<Hashes>(client, *member, asked, time_limit));
@@ -167,7 +164,6 @@ pub async fn hashes(url: &str, name: String, time_limit: Duration) -> Option<Has
 }
 
 /// Whether some member sends the file `name`.
-#[doc(hidden)]
 pub async fn is_served(url: &str, name: &str, time_limit: Duration) -> Result<bool, LogError> {
     let (client, name, number, has) = (Client::of(url)?, name.to_owned(), 0, [0; 32]);
     let asked = Request::File { name, number, has };

@@ -50,7 +50,6 @@ impl Etcd {
     ///
     /// # Errors
     /// See [`Etcd::follow`].
-    #[doc(hidden)]
     pub async fn follow_beside(&self, wanted: &Membership, witnesses: &[String]) -> Result<(), LogError> {
         let mut wanted = wanted.roster();
         let later = |known: &Roster| {
@@ -89,7 +88,6 @@ impl Etcd {
     ///
     /// # Errors
     /// The store is away, or somebody else was faster.
-    #[doc(hidden)]
     pub async fn readdress(&self, name: &str, address: SocketAddr) -> Result<(), LogError> {
         let (entry, members) = (self.head().await?.index.0, self.client.url().hosts());
         let readdressed = |known: &Roster| {
@@ -108,7 +106,6 @@ impl Etcd {
     ///
     /// # Errors
     /// The store is away.
-    #[doc(hidden)]
     pub async fn has_moved(&self, name: &str) -> Result<bool, LogError> {
         let roster = self.roster().await?;
         Ok(self
@@ -123,7 +120,6 @@ impl Etcd {
     ///
     /// # Errors
     /// The store is away.
-    #[doc(hidden)]
     pub async fn has_removed(&self, host: &(String, SocketAddr), known: &Membership) -> Result<bool, LogError> {
         Ok(self.roster().await?.has_removed(host, &known.roster()))
     }
@@ -132,14 +128,12 @@ impl Etcd {
     ///
     /// # Errors
     /// The store is away.
-    #[doc(hidden)]
     pub async fn roster(&self) -> Result<Roster, LogError> {
         let pair = self.run(&Txn::default().get(ROSTER)).await?.one();
         Ok(pair.and_then(|pair| decode_checked(&pair, 0)).unwrap_or_default())
     }
 
     /// The last turn that a host has taken to restart.
-    #[doc(hidden)]
     pub async fn last_turn(&self) -> Result<u64, LogError> {
         Ok(self
             .run(&Txn::default().get(TURN))
@@ -149,7 +143,6 @@ impl Etcd {
     }
 
     /// Takes the turn after the `last` one. False: another host has taken it.
-    #[doc(hidden)]
     pub async fn take_turn(&self, last: u64) -> Result<bool, LogError> {
         Ok(self
             .run(&Txn::default().if_revision(TURN, last).put(TURN, Vec::new()))

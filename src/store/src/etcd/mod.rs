@@ -14,9 +14,7 @@ pub(crate) mod checkpoints;
 pub(crate) mod client;
 mod copies;
 pub mod files;
-#[doc(hidden)]
 pub mod findings;
-#[doc(hidden)]
 pub mod health;
 pub(crate) mod keys;
 pub(crate) mod lease;
@@ -26,9 +24,7 @@ mod payloads;
 pub(crate) mod proto;
 pub(crate) mod quorum;
 pub(crate) mod reading;
-#[doc(hidden)]
 pub mod remains;
-#[doc(hidden)]
 pub mod reports;
 pub(crate) mod service;
 pub mod status;

@@ -134,7 +134,6 @@ pub async fn of_members(url: &str, machine: &str) -> Result<Survey, LogError> {
 
 impl Etcd {
     /// One for each member.
-    #[doc(hidden)]
     pub async fn reports(&self) -> Vec<HostReport> {
         ask_all(&self.client, &self.machine, Paths::Usual).await
     }

@@ -10,7 +10,6 @@ use serde::{Deserialize, Serialize};
 use super::Etcd;
 use crate::Finding;
 
-#[doc(inline)]
 pub use quorate_membership::report::MemberState;
 
 /// One member of the built-in store.
@@ -65,7 +64,6 @@ impl MemberStatus {
     }
 
     /// Those of all members.
-    #[doc(hidden)]
     #[must_use]
     pub fn all_of(survey: &Survey) -> Vec<MemberStatus> {
         Vec::from_iter(
@@ -76,7 +74,6 @@ impl MemberStatus {
     }
 
     /// The report of a host of which only this is known.
-    #[doc(hidden)]
     #[must_use]
     pub fn to_report(&self) -> HostReport {
         HostReport {

@@ -27,7 +27,6 @@ pub struct Member {
 
 impl Member {
     /// That of a host which has, or would have, a node at `peer`.
-    #[doc(hidden)]
     #[must_use]
     pub fn beside(name: &str, peer: SocketAddr) -> Member {
         Member {
@@ -37,7 +36,6 @@ impl Member {
     }
 
     /// The reverse of [`Member::beside`].
-    #[doc(hidden)]
     #[must_use]
     pub fn host(&self) -> (String, SocketAddr) {
         (
@@ -89,14 +87,12 @@ pub struct Url {
 
 impl Url {
     /// The members' names and addresses.
-    #[doc(hidden)]
     #[must_use]
     pub fn hosts(&self) -> Vec<(String, SocketAddr)> {
         self.members.iter().map(|it| (it.name.clone(), it.address)).collect()
     }
 
     /// As text, for a client that uses only the etcd of the member called `name`, and its store even if that is provisional.
-    #[doc(hidden)]
     #[must_use]
     pub fn as_member(&self, name: &str) -> String {
         format!("{self}{}{name}", super::client::AS_MEMBER)

@@ -64,10 +64,8 @@ use look::Looks;
 use process::Process;
 
 pub use directory::{archive_file, found_file, left_over};
-#[doc(hidden)]
 pub use directory::{archive_url, order_recovery, set_aside};
 pub use process::program;
-#[doc(hidden)]
 pub use process::version;
 
 /// How long a request to the other members is tried.
@@ -209,7 +207,6 @@ pub async fn run(settings: Settings, lower_priority: fn(), stop: impl Future<Out
 ///
 /// # Errors
 /// See [`run`].
-#[doc(hidden)]
 pub fn run_after(
     settings: Settings,
     (removed, is_removed): (Vec<Host>, bool),

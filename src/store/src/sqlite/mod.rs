@@ -15,7 +15,6 @@ mod checkpoint;
 mod heartbeat;
 mod hollow;
 mod machines;
-#[doc(hidden)]
 pub mod query;
 mod removal;
 mod restore;
@@ -363,7 +362,6 @@ impl Log for Sqlite {
 }
 
 /// What goes wrong on a store's thread.
-#[doc(hidden)]
 pub enum Failure {
     Sqlite(rusqlite::Error),
     Log(LogError),
@@ -420,7 +418,6 @@ async fn call<T: Send + 'static>(
 }
 
 /// Try until `until` while the file is busy.
-#[doc(hidden)]
 pub fn persist<T>(until: Instant, mut what: impl FnMut() -> Result<T, Failure>) -> Result<T, LogError> {
     loop {
         let error = match what() {
@@ -441,7 +438,6 @@ pub fn persist<T>(until: Instant, mut what: impl FnMut() -> Result<T, Failure>) 
 }
 
 /// A connection whose commits are on the disk.
-#[doc(hidden)]
 pub fn connect(path: &Path, flags: OpenFlags) -> Result<Connection, Failure> {
     let flags = flags | OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     let connection = Connection::open_with_flags(path, flags)?;

@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use quorate::demo::client::connect;
-use quorate::demo::debian::{Boot, Debian};
-use quorate::demo::topology::inside;
+use quorate_demo::client::connect;
+use quorate_demo::debian::{Boot, Debian};
+use quorate_demo::topology::inside;
 
 use super::guests::in_default_guest;
 use super::{GuestKind, Lab, Setup, debian_on};

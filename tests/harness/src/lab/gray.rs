@@ -9,11 +9,11 @@ use std::time::{Duration, Instant};
 use netbridge::{Port, Tap};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use quorate::admin::{Client, WholeStatus, word};
-use quorate::demo::client::{Conversation, Pace, Transcript};
-use quorate::demo::topology::switch::{FLOATING, set_silent};
-use quorate::demo::topology::{PEERS, UPLINK, inside, node};
-use quorate::store::etcd::status::MemberState;
+use quorate_demo::client::{Conversation, Pace, Transcript};
+use quorate_demo::topology::switch::{FLOATING, set_silent};
+use quorate_demo::topology::{PEERS, UPLINK, inside, node};
+use quorate_node::admin::{Client, WholeStatus, word};
+use quorate_store::etcd::status::MemberState;
 use tempfile::TempDir;
 
 use super::lan::nft;

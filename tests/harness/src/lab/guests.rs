@@ -4,12 +4,12 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use quorate::demo::cluster;
-use quorate::demo::debian::{Boot, Debian};
-use quorate::demo::ssh;
-use quorate::demo::topology::switch::FLOATING;
-use quorate::demo::transactions::{Client, LDAP};
-use quorate::import;
+use quorate_demo::cluster;
+use quorate_demo::debian::{Boot, Debian};
+use quorate_demo::ssh;
+use quorate_demo::topology::switch::FLOATING;
+use quorate_demo::transactions::{Client, LDAP};
+use quorate_guest::import;
 
 /// Which guest a cluster runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -96,7 +96,7 @@ fn imported(image: &Path) -> String {
         file: image.to_owned(),
         ..import::Source::default()
     };
-    import::import(&source).unwrap().guest.unwrap()
+    import::examine(&source).unwrap().guest.unwrap().to_string()
 }
 
 /// Python with the clients' libraries (installs them the first time).

@@ -3,10 +3,10 @@
 use std::fs::File;
 use std::process::{Child, Stdio};
 
-use quorate::admin::Client;
-use quorate::admin::probes::PathStatus;
-use quorate::demo::topology::switch::BRIDGE;
-use quorate::demo::topology::{PEERS, UPLINK, node, peer_address, spawn};
+use quorate_demo::topology::switch::BRIDGE;
+use quorate_demo::topology::{PEERS, UPLINK, node, peer_address, spawn};
+use quorate_node::admin::Client;
+use quorate_node::admin::probes::PathStatus;
 
 use super::Lab;
 use crate::shell::{printed, sh};

@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use quorate::demo::cities::Distances;
-use quorate::demo::topology::switch::Attachment;
+use quorate_demo::cities::Distances;
+use quorate_demo::topology::switch::Attachment;
 
 use super::GuestKind;
 
@@ -87,12 +87,12 @@ impl Setup {
             version: None,
             distances: None,
             program: None,
-            hardware: quorate::config::PC_HARDWARE,
+            hardware: quorate_guest::settings::PC_HARDWARE,
             switch: None,
         }
     }
 
-    /// Three nodes on one switch; the guest has the floating addresses of [`quorate::demo::topology::switch`].
+    /// Three nodes on one switch; the guest has the floating addresses of [`quorate_demo::topology::switch`].
     pub fn floating(store: StoreKind) -> Setup {
         Setup {
             switch: Some(Attachment::Plain),

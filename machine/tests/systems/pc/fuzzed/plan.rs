@@ -14,7 +14,7 @@ pub fn planned(program: &Definition, plan: &[u8], cpu: CpuModel) -> Definition {
     rom[place..][..plan.len()].copy_from_slice(plan);
     let mut version = Version3::default();
     version.is_version_4 = true;
-    definition.board = version.board();
+    definition.version_3 = Some(version);
     definition.options.pc = Some(Pc { cpu, ..Pc::default() });
     definition
 }

@@ -282,7 +282,7 @@ fn hardware_version_4_adds_only_aes_and_pclmulqdq() {
     let [mut third, fourth] = [false, true].map(|is_version_4| {
         let mut version = Version3::default();
         version.is_version_4 = is_version_4;
-        program.board = version.board();
+        program.version_3 = Some(version);
         program.options.pc.get_or_insert_default();
         features(&program, CpuModel::V2)
     });
@@ -297,7 +297,7 @@ fn aes_of_hardware_version_4_is_the_same_twice_and_when_cut() {
     };
     let mut version = Version3::default();
     version.is_version_4 = true;
-    program.board = version.board();
+    program.version_3 = Some(version);
     program.options.pc.get_or_insert_default();
     let is_added = |code: &Code| matches!(code.cpuid_features(), [CpuidFeature::AES | CpuidFeature::PCLMULQDQ]);
     let (codes, mut values) = (

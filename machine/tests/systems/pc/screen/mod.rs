@@ -30,6 +30,8 @@ fn definition(disk: Vec<u8>) -> Definition {
         ram_bytes: 128 << 20,
         macs: vec![],
         disks: vec![Disk::from_bytes(disk, false)],
+        cd: None,
+        version_3: None,
         added: vec![],
         seed: [9; 32],
         start: AgreedTime(1_830_000_000_000_000_000),

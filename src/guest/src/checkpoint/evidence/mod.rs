@@ -8,7 +8,6 @@ mod locker;
 
 pub use diff::{Difference, Different, Register};
 pub(crate) use locker::give_way;
-#[doc(hidden)]
 pub use locker::{Locker, STORED_MIB_MAX};
 
 use std::time::Duration;
@@ -40,7 +39,6 @@ pub async fn keep(url: &str, name: &str, me: NodeId, draft: &Draft) -> Result<()
 }
 
 /// The same. It pauses between its statements only if the store `is_shared` with the log.
-#[doc(hidden)]
 pub async fn keep_at_pace(
     url: &str,
     name: &str,

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use machine::Machine;
-use machine::whole::AsWhole;
 use quorate_protocol::log::{AgreedTime, Entry, Index};
 
 use super::code::{self, Code};
@@ -44,16 +43,11 @@ pub enum Halt {
 impl<'a> Copy<'a> {
     /// A copy at `rebuilt`, which comes from `source` and was made of the other two.
     #[must_use]
-    pub fn new(
-        source: Source,
-        cluster: &'a impl AsWhole<Cluster>,
-        files: &'a GuestFiles,
-        rebuilt: Rebuilt,
-    ) -> Copy<'a> {
+    pub fn new(source: Source, cluster: &'a Cluster, files: &'a GuestFiles, rebuilt: Rebuilt) -> Copy<'a> {
         Copy {
             code: Code::of(rebuilt.guest().machine()),
             source,
-            cluster: cluster.whole().into_owned(),
+            cluster: cluster.clone(),
             files,
             rebuilt,
             part: None,

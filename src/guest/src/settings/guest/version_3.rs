@@ -104,21 +104,18 @@ pub(super) fn serialize<S: Serializer>(chosen: &Version3, to: S) -> Result<S::Ok
 
 impl Guest {
     /// What it has chosen, if it is a PC of hardware version 3 or 4.
-    #[doc(hidden)]
     #[must_use]
     pub fn version_3(&self) -> Option<&Version3> {
         (self.hardware >= Some(3)).then_some(&self.choices)
     }
 
     /// Whether its board is a PC, of any hardware version.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_pc(&self) -> bool {
         Board::find(&self.board).is_some_and(|it| it.architecture == Architecture::X86_64)
     }
 
     /// What is in its built-in CD drive. That is the last of its `disks`, but has no number in the machine.
-    #[doc(hidden)]
     #[must_use]
     pub fn cd(&self) -> Option<&Disk> {
         let can_change = |disk: &&Disk| disk.media == Some(Media::Cdrom) && disk.bus.is_none();

@@ -3,7 +3,6 @@
 use std::fs;
 use std::path::PathBuf;
 
-use machine::whole::AsWhole;
 use quorate_protocol::log::moving::MoveNotice;
 use quorate_protocol::log::{Index, Term};
 
@@ -166,26 +165,6 @@ fn root_copies_no_path_and_follows_no_link_of_the_node() {
     fs::remove_file(&own).unwrap();
     nix::unistd::mkfifo(&own, nix::sys::stat::Mode::S_IRWXU).unwrap();
     assert!(Config::for_root(&host.file).is_err());
-}
-
-#[test]
-fn the_released_struct_loses_nothing() {
-    let host = Host::new();
-    let pc = CLUSTER.replace("\"mps2-an385\"", "'pc-x86-64'\nhardware = 3\nrng = false");
-    for more in [
-        "",
-        "bypass_firewall = false\n[web]\n[witnesses]\nw = '192.0.2.9:7100'",
-        "[checkpoint]\nevery_s = 10\nkeep = 6\nsql_blocks = false\nbudget_gb_per_day = 5",
-        "[web]\ncertificate = 'a'\nkey_file = 'b'",
-    ] {
-        host.write("cluster.toml", &(pc.clone() + more));
-        let released = crate::config::Config::load(&host.file).unwrap();
-        assert_eq!(released.cluster.guest.board, "pc-x86-64,hardware=3,rng=off");
-        assert_eq!(
-            *std::sync::Arc::new(released).whole(),
-            Config::at_start(&host.file).unwrap()
-        );
-    }
 }
 
 #[test]

@@ -78,8 +78,7 @@ fn a_fork_keeps_the_keys_of_version_3() {
 }
 
 #[test]
-fn a_fork_and_the_released_types_keep_the_keys_of_version_4() {
-    use machine::whole::AsWhole;
+fn a_fork_keeps_the_keys_of_version_4() {
     let guest = "smbios = { manufacturer = 'A, \"B\"', sku = '5%' }\n\
                  disk = [{ size_mb = 9, serial = 'x' }, { size_mb = 9, bus = 'VirtIO-SCSI' }]";
     let read = pc(guest, "").unwrap();
@@ -88,7 +87,6 @@ fn a_fork_and_the_released_types_keep_the_keys_of_version_4() {
         "pc-x86-64,hardware=4,scsi=2,disk0=x,manufacturer=A%2C \"B\",sku=5%25"
     );
     assert_eq!(cluster(&toml::to_string(&read).unwrap()).unwrap().guest, read.guest);
-    assert_eq!(*crate::config::Guest::from(read.guest.clone()).whole(), read.guest);
 }
 
 #[test]

@@ -265,14 +265,12 @@ impl Moment {
 
 impl Guest {
     /// Its power, its clock, its service, and what its agent has said.
-    #[doc(hidden)]
     #[must_use]
     pub fn view(&self) -> GuestView {
         self.supervisor.view(&self.machine)
     }
 
     /// Why the supervisor has reset the machine in the last entry, if it has.
-    #[doc(hidden)]
     #[must_use]
     pub fn restart(&self) -> Option<Restart> {
         self.restart

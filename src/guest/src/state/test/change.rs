@@ -83,14 +83,14 @@ impl Host {
 
     pub(super) fn guest(&self, genesis: &Entry) -> Guest {
         self.files.check(&self.cluster, genesis).unwrap();
-        let definition = self.files.whole_definition(&self.cluster, genesis);
+        let definition = self.files.definition(&self.cluster, genesis);
         Guest::new(&definition, &networks(&self.cluster), self.files.saved(), genesis).unwrap()
     }
 
     /// As from a checkpoint of `guest`.
     pub(super) fn load(&self, genesis: &Entry, guest: &mut Guest) -> Result<Guest, GuestError> {
         guest.current_digest();
-        let definition = self.files.whole_definition(&self.cluster, genesis);
+        let definition = self.files.definition(&self.cluster, genesis);
         let mut assembly = GuestAssembly::new(&definition, &networks(&self.cluster), &guest.describe())?;
         for block in guest.changed_since(None) {
             let contents = block.contents.map(|held| held.bytes());

@@ -1,7 +1,7 @@
 //! A tiny guest and a log for it. The tests of the executor in `quorate-node` include this file, too.
 
+use machine::Definition;
 use machine::bus::{Access, Operation};
-use machine::whole::Definition;
 use machine::{Boot, Machine};
 use quorate_protocol::log::{AgreedTime, Entry, Grant, Input, InputId, NodeId, Payload, Term};
 

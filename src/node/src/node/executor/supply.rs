@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use machine::Definition;
 use machine::disk::{Disk, Image, Slots};
-use machine::whole::Definition;
 use machine::{Added, AgreedTime, BoardOptions, Boot, DefinitionError, Pc, StateError, Version3};
 use quorate_guest::state::{GuestError, NetworkConfig};
 use quorate_protocol::log::octets;

@@ -2,7 +2,7 @@
 
 use quorate_guest::checkpoint::{Built, LoadError, Loaded, cannot_follow, load};
 use quorate_guest::copy::LocalCopy;
-use quorate_guest::copy::load::WholeLoader;
+use quorate_guest::copy::load::Loader;
 use quorate_guest::files::images::networks;
 use quorate_guest::settings::Config;
 use quorate_protocol::log::{Entry, Log, LogError};
@@ -68,9 +68,9 @@ async fn newest(setup: &NodeSetup, begun: &Begun, line: &Line) -> Result<(GuestP
         line.run_as(load::version(log, trust).await?.as_ref())?;
     }
     files.check(cluster, genesis)?;
-    let (definition, networks) = (&files.whole_definition(cluster, genesis), &networks(cluster));
+    let (definition, networks) = (&files.definition(cluster, genesis), &networks(cluster));
     let builder = InExecutor { is_polite: false };
-    let loader = WholeLoader {
+    let loader = Loader {
         builder,
         directory,
         store: log,

@@ -115,7 +115,7 @@ impl NodeSetup {
                 .check_supply(&self.files.device_config(cluster, Some(device_config)))
                 .map_err(GuestError::from)?;
         }
-        warm.resupply(&self.files.whole_definition(cluster, genesis), &networks(cluster))?;
+        warm.resupply(&self.files.definition(cluster, genesis), &networks(cluster))?;
         Ok(is_changed)
     }
 

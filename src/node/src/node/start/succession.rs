@@ -42,7 +42,7 @@ pub(super) async fn succeed(setup: &NodeSetup, predecessor: Predecessor) -> Resu
         directory: &setup.directory,
         trust: setup.trust(&keys),
         genesis: &genesis,
-        definition: files.whole_definition(&config.cluster, &genesis),
+        definition: files.definition(&config.cluster, &genesis),
         networks: networks(&config.cluster),
         saved: files.saved(),
     };

@@ -9,11 +9,11 @@ use std::io;
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
+use machine::Definition;
 use machine::state::parts::BLOCK_BYTES;
-use machine::whole::Definition;
 use quorate_guest::checkpoint::{Built, LoadError, Loaded, Trust};
 use quorate_guest::copy::builder::{Assembling, Builder, Plan};
-use quorate_guest::copy::load::{WholeLoader, WithCopy};
+use quorate_guest::copy::load::{Loader, WithCopy};
 use quorate_guest::copy::{Directory, LocalCopy, open_store};
 use quorate_guest::settings::{Config, Tap};
 use quorate_guest::state::{GuestError, NetworkConfig};
@@ -59,11 +59,11 @@ pub(in crate::node) struct Origin<'a> {
 }
 
 impl Origin<'_> {
-    /// The newest checkpoint; see [`WholeLoader::of_any_version`]. For a thread without a runtime.
+    /// The newest checkpoint; see [`Loader::of_any_version`]. For a thread without a runtime.
     fn load(&self) -> Result<Option<(WithCopy<GuestProcess>, bool)>, NodeError> {
         let attempt = async || {
             let store = open_store(self.config, TIMEOUT, Missing::Refuse).await?;
-            let loader = WholeLoader {
+            let loader = Loader {
                 builder: InExecutor { is_polite: true },
                 directory: self.directory,
                 store: &store,

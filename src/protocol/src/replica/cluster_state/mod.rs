@@ -29,7 +29,6 @@ pub use ballot::{Ballot, Verdict};
 pub use checkpoints::Requested;
 pub use events::{AuditAction, ClusterEvent};
 pub use marks::{Marks, Place};
-#[doc(hidden)]
 pub use open_grants::{Cut, OpenGrant};
 pub(super) use open_grants::{Quiet, REPEATS_MAX};
 pub use operators::{Ignored, Operators};
@@ -41,7 +40,6 @@ pub use versions::{ActiveProposal, Obstacle};
 pub use web_users::WebUsers;
 
 // Names of release 0.1.0.
-#[doc(hidden)]
 pub use self::{AuditAction as Deed, ClusterEvent as Turn, ClusterState as Roll, WebUsers as Visitors};
 
 // Names of release 0.2.0.
@@ -285,7 +283,6 @@ impl ClusterState {
         &self.web_users
     }
 
-    #[doc(hidden)]
     pub fn visitors(&self) -> &WebUsers {
         self.web_users()
     }

@@ -150,14 +150,12 @@ fn may_wait(inputs: &[Input]) -> bool {
 
 impl ClusterState {
     /// The grant of the last entry, if it is open.
-    #[doc(hidden)]
     #[must_use]
     pub fn open_grant(&self) -> Option<OpenGrant> {
         self.versions.quiet?.open
     }
 
     /// How often the last entry's grant repeats before the `next` entry.
-    #[doc(hidden)]
     #[must_use]
     pub fn repeats_before(&self, next: &Entry) -> u8 {
         self.open_grant().map_or(0, |open| open.repeats_by(next.grant.until))
@@ -167,7 +165,6 @@ impl ClusterState {
     ///
     /// # Errors
     /// `next` does not follow, or it is the first entry of a term and cuts a repeat.
-    #[doc(hidden)]
     pub fn check_next(&self, last: &Entry, next: &Entry) -> Result<Cut, CodecError> {
         next.follows(last)?;
         let cut = Cut::of(self.open_grant(), last.grant.until, next.grant.until);
@@ -176,7 +173,6 @@ impl ClusterState {
     }
 
     /// The grant of the first entry of a term that follows `last`, the last entry. It cuts no repeat, because some node may have run it.
-    #[doc(hidden)]
     #[must_use]
     pub fn barrier_grant(&self, last: &Entry) -> Grant {
         let until = self.open_grant().map_or(last.grant.until, |open| open.end());

@@ -2,8 +2,8 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
+use machine::Definition;
 use machine::disk::{Hashed, Image};
-use machine::whole::Definition;
 use quorate_guest::copy::lending::{Borrowed, Owner};
 use quorate_guest::state::NetworkConfig;
 

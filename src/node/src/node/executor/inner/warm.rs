@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use machine::Definition;
 use machine::state::parts::{BLOCK_BYTES, Mark};
-use machine::whole::Definition;
 use quorate_guest::checkpoint::Record;
 use quorate_guest::copy::LocalCopy;
 use quorate_guest::copy::drafter::Wait;

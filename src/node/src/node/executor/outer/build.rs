@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use machine::Definition;
 use machine::State;
 use machine::disk::{BLOCK_BYTES, Slot};
 use machine::state::parts::Space;
-use machine::whole::Definition;
 use quorate_guest::checkpoint::place;
 use quorate_guest::copy::LocalCopy;
 use quorate_guest::copy::builder::{Assembling, Builder, Plan};

@@ -7,8 +7,8 @@ use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 
+use machine::Definition;
 use machine::disk::{BLOCK_BYTES, Disk, Image};
-use machine::whole::Definition;
 use quorate_guest::copy::lending::Lending;
 use quorate_guest::state::NetworkConfig;
 use serde::Serialize;

@@ -5,7 +5,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use machine::whole::Definition;
+use machine::Definition;
 use quorate_guest::checkpoint::{Built, Draft};
 use quorate_guest::copy::lending::Lending;
 use quorate_guest::copy::{Keeping, LocalCopy};

@@ -1,25 +1,14 @@
-//! The whole definition of a machine. Others can build the released struct, so that cannot get a field.
+//! What a machine is made of. `build` checks a definition, and makes the machine's parts and digests from it.
 
-use std::borrow::Cow;
-use std::ops::Deref;
+mod build;
+
+pub use build::DefinitionError;
+pub(crate) use build::{BootDigest, board, check, check_devices, load};
 
 use crate::devices::default_serial;
 use crate::devices::tso::Mtu;
 use crate::disk::Disk;
 use crate::{Added, AgreedTime, BoardOptions, Boot, Version3};
-
-/// A parameter of a released function: the type `T`, or the released type of the same name, which lacks some of its fields.
-pub trait AsWhole<T: Clone> {
-    /// Converts the released type.
-    fn whole(&self) -> Cow<'_, T>;
-}
-
-/// This stands for the coercion that a plain reference has.
-impl<T: Clone, P: Deref<Target: AsWhole<T>>> AsWhole<T> for P {
-    fn whole(&self) -> Cow<'_, T> {
-        (**self).whole()
-    }
-}
 
 /// Everything that must be equal on every node before the first entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -46,12 +35,6 @@ pub struct Definition {
     pub start: AgreedTime,
     /// What the board leaves open.
     pub options: BoardOptions,
-}
-
-impl AsWhole<Definition> for Definition {
-    fn whole(&self) -> Cow<'_, Definition> {
-        Cow::Borrowed(self)
-    }
 }
 
 impl Definition {

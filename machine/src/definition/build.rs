@@ -1,13 +1,13 @@
 //! Builds the parts of a machine from its definition: the parts that a board requires, the initial memory contents, and the
 //! digest that shows whether two nodes have the same definition.
 
+use crate::Definition;
 use crate::board::{Architecture, Board, RAM_STEP_BYTES};
 use crate::boot::{self, BiosError, FirmwareError, ImageError, LinuxBoot, LinuxError, Loaded, Segment};
 use crate::cpu::MemoryBlock;
 use crate::disk::DiskError;
 use crate::processor::Processor;
 use crate::time::TIME_MAX;
-use crate::whole::Definition;
 use crate::{Added, BoardOptions, Boot, CpuModel, Screens, Transport};
 
 /// Why a machine could not be made.

@@ -1,7 +1,7 @@
 //! Seeded faults and commands on three installed hosts with the built-in store, under a client that checks every acknowledged write.
 //!
 //! The guest counts its HTTP requests, so each answer must have a higher count than the one before. `QUORATE_SEED` names the only seed;
-//! otherwise there are `QUORATE_ROUNDS` of them, and the first follows from the hash in `QUORATE_COMMIT`. With an odd seed, the
+//! otherwise there are `QUORATE_ROUNDS` of them, from 0 on. With an odd seed, the
 //! cluster is a year old. A PC keeps a ledger instead, whose whole disk is checked during each fault and after it.
 
 use std::cell::OnceCell;

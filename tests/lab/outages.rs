@@ -59,11 +59,9 @@ pub fn add_disks(lab: &mut Lab) -> [Disk; 3] {
     disks
 }
 
-/// That of `QUORATE_SEED`, or else of the hash in `QUORATE_COMMIT`.
+/// That of `QUORATE_SEED`, or else 0.
 pub fn seed() -> u64 {
-    let of_commit = |hash: String| u64::from_str_radix(&hash[..7], 16).expect("QUORATE_COMMIT is a hash");
-    let given = std::env::var("QUORATE_SEED").map(|text| text.parse().expect("QUORATE_SEED is a number"));
-    let seed = given.unwrap_or_else(|_| std::env::var("QUORATE_COMMIT").map_or(0, of_commit));
+    let seed = std::env::var("QUORATE_SEED").map_or(0, |text| text.parse().expect("QUORATE_SEED is a number"));
     eprintln!("QUORATE_SEED={seed}");
     seed
 }

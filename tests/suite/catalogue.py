@@ -1,32 +1,36 @@
 """Finds the project's tests. A test's name is that of its program, a space, and what cargo prints.
 
-A test with #[ignore] is a slow one if its reason contains "make soak", or names a variable that is set, as in "needs VARIABLE".
+A test with #[ignore] is a slow one if its reason contains "make test-all", or names a variable that is set, as in "needs VARIABLE".
 """
 
 import json
 import os
 import subprocess
 import sys
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 CARGO = os.environ.get("CARGO", "cargo")
 # Always the whole workspace: another choice of packages has other features, and is compiled again.
-WORKSPACE = ["--release", "--workspace"]
+WORKSPACE = ["--profile=quick", "--workspace"]
+NEWER_ETCD = ROOT / "target/etcd-13/usr/bin/etcd"
+# These tests run once more, with other variables: the beginnings of their names, the end of the new names, and the variables.
+VARIANTS = [
+    (("log etcd::conforms", "end_to_end store::one_connection_outlives"), "with Debian 13's etcd", {"QUORATE_ETCD": str(NEWER_ETCD)}),
+    (("log tls::", "log etcd::conforms", "end_to_end database::"), "with portable TLS", {"QUORATE_TLS": "portable"}),
+]
 
 
-@dataclass
+@dataclass(eq=False)
 class Test:
     name: str
     command: list[str]
     directory: Path = ROOT
     variables: dict[str, str] = field(default_factory=dict)
-    # Why it has not run, or not whole.
+    # Why no set runs it.
     excuse: str | None = None
-    is_ignored: bool = False
-    is_script: bool = False
-    outcome: str = "waiting"
+    is_slow: bool = False
 
 
 def printed(command: list[str], directory: Path = ROOT) -> list[str]:
@@ -37,7 +41,7 @@ def printed(command: list[str], directory: Path = ROOT) -> list[str]:
 
 
 def excuse_of(reason: str) -> str | None:
-    is_wanted = "make soak" in reason or os.environ.get(reason.removeprefix("needs "))
+    is_wanted = "make test-all" in reason or os.environ.get(reason.removeprefix("needs "))
     return None if is_wanted else reason
 
 
@@ -53,7 +57,7 @@ def tests_in(name: str, program: str, directory: Path) -> list[Test]:
         if found:
             reasons[test] = excuse_of(reason.removeprefix(", ") or "it is ignored without a reason")
     command = [program, "--include-ignored", "--nocapture", "--format=terse", "--exact"]
-    return [Test(f"{name} {it}", [*command, it], directory, excuse=reasons.get(it), is_ignored=it in reasons) for it in listed()]
+    return [Test(f"{name} {it}", [*command, it], directory, excuse=reasons.get(it), is_slow=it in reasons) for it in listed()]
 
 
 def rust_tests(targets: list[str]) -> list[Test]:
@@ -66,14 +70,25 @@ def rust_tests(targets: list[str]) -> list[Test]:
 
 def scripts() -> list[Test]:
     commands = {
+        "examples in rustdoc": [CARGO, "test", *WORKSPACE, "--doc"],
         "sanitizers": ["tests/sanitize"],
-        "sanitized corpus": ["tests/sanitize", "pc::fuzzed::", "pc::corners::", "harm"],
         "arm64 host": ["tests/arm64-host"],
         "arm64 kernel": ["tests/arm64-kernel"],
         "Debian 13": ["tests/debian-13"],
         "fuzzers": ["tests/fuzz/run", os.environ.get("FUZZ", "30")],
     }
-    return [Test(f"script {name}", command, is_ignored=True, is_script=True) for name, command in commands.items()]
+    return [Test(f"script {name}", command, is_slow=True) for name, command in commands.items()]
+
+
+def all_tests() -> list[Test]:
+    tests = rust_tests([])
+    again = [
+        replace(test, name=f"{test.name} {ending}", variables=variables)
+        for beginnings, ending, variables in VARIANTS
+        for test in tests
+        if test.name.startswith(beginnings)
+    ]
+    return tests + again + scripts()
 
 
 def only(tests: list[Test], parts: list[str]) -> list[Test]:

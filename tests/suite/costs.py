@@ -35,7 +35,6 @@ def begin_run() -> None:
     if "QUORATE_TIMES" not in os.environ:
         TIMES.parent.mkdir(exist_ok=True)
         TIMES.write_text("")
-        os.environ["QUORATE_TIMES"] = str(TIMES)
 
 
 def measured(wanted: str) -> list[Measured]:

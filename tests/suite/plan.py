@@ -1,4 +1,4 @@
-"""Divides the tests into the fixed set and the slices, and says how much of the host each one takes."""
+"""Says which tests `make test` has, what a test needs, and how much of the host it takes."""
 
 import math
 import re
@@ -15,10 +15,8 @@ COSTS = recorded()
 SLOTS = 20
 SLOTS_MIN = 5
 SLOTS_OF_A_CORE = 8
-# On the host of costs.txt. A slow one takes nearly three times as long.
-SLICE_S = 60
-# Of a slow test that costs.txt lacks.
-UNKNOWN = Cost(120, 200)
+# Of tests that costs.txt lacks.
+UNKNOWN_SLOW, UNKNOWN = Cost(1200, 1200), Cost(1, 0.4)
 
 
 def is_in(key: str, test: Test) -> bool:
@@ -30,51 +28,18 @@ def unmatched(tests: list[Test]) -> list[str]:
     return [pattern for pattern in patterns if not any(re.search(pattern, test.name) for test in tests)]
 
 
-def is_slow(test: Test) -> bool:
-    return test.is_ignored or is_in("slow", test)
-
-
-def is_main(test: Test) -> bool:
-    return not is_slow(test) and (test.name.split()[0] not in SETS["long_programs"] or is_in("main_job", test))
-
-
-def value(table: str, test: Test) -> str:
-    return next((text for pattern, text in SETS[table].items() if re.search(pattern, test.name)), "")
+def is_short(test: Test) -> bool:
+    return not test.is_slow and (test.name.split()[0] not in SETS["long_programs"] or test.name in SETS["main_job"])
 
 
 def need(test: Test) -> str:
-    return value("needs", test)
+    return next((command for pattern, command in SETS["needs"].items() if re.search(pattern, test.name)), "")
 
 
 def cost(test: Test) -> Cost:
-    return COSTS.get(test.name, UNKNOWN if is_slow(test) else Cost(1, 0.4))
+    return COSTS.get(test.name, UNKNOWN_SLOW if test.is_slow else UNKNOWN)
 
 
 def slots(test: Test) -> int:
     wall_s, processor_s = cost(test)
-    if test.is_script or is_in("alone", test):
-        return SLOTS
     return min(SLOTS, SLOTS_MIN + math.floor(SLOTS_OF_A_CORE * (processor_s / wall_s) ** 2))
-
-
-def added_s(test: Test) -> float:
-    """How much longer a run on two cores takes with this test."""
-    wall_s, processor_s = cost(test)
-    return max(processor_s / 2, 0 if is_in("computing", test) else wall_s * slots(test) / SLOTS)
-
-
-def slow_tests(tests: list[Test]) -> list[Test]:
-    return [test for test in tests if is_slow(test) and not test.excuse and not is_in("soak_only", test)]
-
-
-def slices(tests: list[Test]) -> list[list[Test]]:
-    """Each slow test with a recorded cost is in one slice. A slice takes more than SLICE_S only if it has a single test."""
-    slow = (test for test in slow_tests(tests) if test.name in COSTS)
-    found: list[list[Test]] = []
-    for test in sorted(slow, key=lambda it: (not need(it), -added_s(it), it.name)):
-        fitting = (part for part in found if need(test) in ("", need(part[0])) and sum(map(added_s, [*part, test])) <= SLICE_S)
-        if part := next(fitting, None):
-            part.append(test)
-        else:
-            found.append([test])
-    return found

@@ -59,10 +59,10 @@ pub struct Patroni {
 impl Patroni {
     /// Start them on the network between the nodes, and wait until each commit is on two of them.
     pub fn start(topology: &Topology) -> Patroni {
-        let programs = find_programs().expect("no PostgreSQL: run `tests/install soak`");
+        let programs = find_programs().expect("no PostgreSQL: run `tests/install test-all`");
         for program in ["etcd", "patroni"] {
             let found = Command::new(program).arg("--version").output();
-            found.unwrap_or_else(|error| panic!("{program}: {error}: run `tests/install soak`"));
+            found.unwrap_or_else(|error| panic!("{program}: {error}: run `tests/install test-all`"));
         }
         remove_folders_left_behind();
         let prefix = format!("{FOLDER}{}-", std::process::id());

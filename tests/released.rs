@@ -7,11 +7,13 @@
 //!
 //! A line is a word and its fields. Bytes are hexadecimal; `(N)` stands for N zeroes.
 //!
-//! The folder of each released commit has machines that its program ran (`machines`), and the list of what it offered (`offers`). From
-//! 0.2.0 on, it also has a host with a PC, the built-in store and backups (`installed`). `record.rs` makes such a folder.
+//! The folder of each released commit has machines that its program ran (`machines`). From 0.2.0 on, it also has a host with a PC, the
+//! built-in store and backups (`installed`). `record.rs` makes such a folder, and the list of what the latest release offers (`offers`).
 
 #![allow(clippy::unwrap_used)] // also in the helpers of tests: a broken assumption is a failed test
 
+#[path = "released/former_engine.rs"]
+mod former_engine;
 #[path = "released/installed.rs"]
 mod installed;
 #[path = "released/machines.rs"]

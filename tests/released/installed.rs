@@ -12,10 +12,11 @@ use nix::mount::{MsFlags, mount};
 use serde_json::Value;
 
 use crate::FOLDER;
+use crate::record::build_rom;
 use crate::site::{Database, INSTALLED as PC, PROGRAM, Site, said, tool};
 
 /// Commits, and the hardware versions of their PCs.
-const RELEASES: [(&str, u8); 3] = [("3d90b67", 2), ("a07745f", 3), ("d122213", 3)];
+const RELEASES: [(&str, u8); 4] = [("3d90b67", 2), ("a07745f", 3), ("d122213", 3), ("d45aa68", 4)];
 const ARCHIVE: &str = "installed.tar.gz";
 const GUEST: &str = "board = \"pc-x86-64\"\ncpu = \"x86-64-v3\"\ncpus = 2\nram_mb = 64\nfirmware = \"pc.rom\"
 nic_model = \"e1000\"\ndisk = [{ image = \"root.img\", bus = \"ahci\" }]\n";
@@ -108,14 +109,7 @@ fn events(site: &Site) -> Vec<Value> {
 }
 
 fn build_guest(site: &Site, hardware: u8) {
-    let board = harness::source("machine/tests/programs/pc");
-    let options = "-O2 -ffreestanding -nostdlib -mgeneral-regs-only -mno-red-zone -fno-pic -static -fno-stack-protector \
-                   -fno-asynchronous-unwind-tables -Wl,--no-warn-rwx-segments,--build-id=none,--oformat=binary";
-    let sources = format!("-T {0}/rom.ld {0}/start.S {FOLDER}/guests/pc.c", board.display());
-    tool(
-        &site.path(PC),
-        &format!("x86_64-linux-gnu-gcc {options} {sources} -o pc.rom"),
-    );
+    build_rom(&site.path(PC), "pc.c");
     fs::write(site.path("pc/root.img"), vec![0; 64 << 10]).unwrap();
     fs::write(site.path("pc/guest.toml"), format!("{GUEST}hardware = {hardware}\n")).unwrap();
 }

@@ -68,44 +68,35 @@ fn release_goes_on(release: &str, database: Database) {
     goes_on(&site, "tiny", "4 abcx");
 }
 
-#[test]
-fn machines_of_d552e9f_go_on_in_sqlite() {
-    release_goes_on("d552e9f", Database::Sqlite);
+/// Each site has the namespaces of its thread.
+fn releases_go_on(database: Database) {
+    for release in RELEASES.into_iter().filter(|release| *release != OLD) {
+        std::thread::spawn(move || release_goes_on(release, database))
+            .join()
+            .expect(release);
+    }
 }
 
 #[test]
-fn machines_of_d552e9f_go_on_in_postgres() {
-    release_goes_on("d552e9f", Database::Postgres);
+fn machines_of_each_release_go_on_in_sqlite() {
+    releases_go_on(Database::Sqlite);
 }
 
 #[test]
-fn machines_of_3d90b67_go_on_in_sqlite() {
-    release_goes_on("3d90b67", Database::Sqlite);
+fn machines_of_each_release_go_on_in_postgres() {
+    releases_go_on(Database::Postgres);
 }
 
+/// The way from a release that does not upgrade live: its nodes are stopped, and its program is removed.
 #[test]
-fn machines_of_3d90b67_go_on_in_postgres() {
-    release_goes_on("3d90b67", Database::Postgres);
-}
-
-#[test]
-fn machines_of_a07745f_go_on_in_sqlite() {
-    release_goes_on("a07745f", Database::Sqlite);
-}
-
-#[test]
-fn machines_of_a07745f_go_on_in_postgres() {
-    release_goes_on("a07745f", Database::Postgres);
-}
-
-#[test]
-fn machines_of_d122213_go_on_in_sqlite() {
-    release_goes_on("d122213", Database::Sqlite);
-}
-
-#[test]
-fn machines_of_d122213_go_on_in_postgres() {
-    release_goes_on("d122213", Database::Postgres);
+fn a_stopped_machine_of_an_older_release_gets_this_version() {
+    let Some(site) = Site::of("d122213", Database::Sqlite) else {
+        return;
+    };
+    let mut nodes = site.start("tiny");
+    nodes.record_version();
+    nodes.type_in(b'x', "4 abcx");
+    says(&site.ends("tiny", "upgrade --try 0.4.0", 65), &["0.5.0"]);
 }
 
 /// The old program would take its last checkpoint, and compute something else from the entries that this program has answered.
@@ -326,7 +317,7 @@ fn a_conversion_that_cannot_finish_changes_nothing() {
 
     site.sql("UPDATE heartbeat SET written = datetime('now')");
     refused(LOSING, 69, &["stop all nodes"]);
-    site.sql("UPDATE heartbeat SET written = '2000-01-01 00:00:00'");
+    site.age_heartbeats();
 
     // Each block is sound, but the disk is not the one that the nodes had.
     site.sql("UPDATE block SET number = 3 WHERE space = 0");

@@ -1,4 +1,4 @@
-//! What a release offered, this program offers, too. The same functions ask a released program and this one; a line is one thing.
+//! What the latest release offers, this program offers, too. The same functions ask that release and this one; a line is one thing.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -7,15 +7,13 @@ use std::process::Command;
 use harness::certificates::Certificates;
 use serde_json::Value;
 
-use crate::FOLDER;
-use crate::site::{Database, RELEASES, Site, said, until};
+use crate::site::{Database, Site, said, until};
 
 pub type Offered = BTreeSet<String>;
 
+pub const LIST: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released/offered.txt");
 /// Commands that no help lists. Units and nodes run them.
 const HIDDEN: [&str; 5] = ["tap", "uplinks", "lan", "man", "guard"];
-/// Old names of flags, which no help lists.
-const ALIASES: [&str; 2] = ["upgrade --may-differ", "demo --apart=20ms"];
 const WITH_JSON: [&str; 9] = [
     "status",
     "status --from-database",
@@ -60,11 +58,6 @@ pub fn of_command_line(site: &Site) -> Offered {
                 _ => {}
             }
         }
-    }
-    for alias in ALIASES {
-        let done = site.command("door", &format!("{alias} -h")).output().unwrap();
-        let flag = alias.split('=').next().unwrap();
-        offered.extend(done.status.success().then(|| format!("flag quorate {flag}")));
     }
     offered
 }
@@ -125,21 +118,17 @@ pub fn of_database(site: &Site) -> Offered {
     site.sql(statement).into_iter().collect()
 }
 
-/// Lets the first node of `tiny` serve metrics and the browser console, if the program has them. Returns whether it has.
-pub fn serve(site: &Site, settings: &Offered) -> bool {
-    let serves = settings.contains("setting metrics.listen");
-    if serves {
-        Certificates::make(&site.path("tiny/tls"), "IP:127.0.0.1", "nobody");
-        site.edit("tiny/a.toml", "[tap]", "[metrics]\nlisten = \"127.0.0.1:9464\"\n[tap]");
-        let mut web = "[web]\ncertificate = \"tls/server.crt\"\nkey_file = \"tls/server.key\"\n".to_owned();
-        web += "node = { b = { listen = \"127.0.0.1:8444\" }, c = { listen = \"127.0.0.1:8445\" } }\n[guest]";
-        site.edit("tiny/cluster.toml", "[guest]", &web);
-    }
-    serves
+/// Lets the first node of `tiny` serve metrics and the browser console.
+pub fn serve(site: &Site) {
+    Certificates::make(&site.path("tiny/tls"), "IP:127.0.0.1", "nobody");
+    site.edit("tiny/a.toml", "[tap]", "[metrics]\nlisten = \"127.0.0.1:9464\"\n[tap]");
+    let mut web = "[web]\ncertificate = \"tls/server.crt\"\nkey_file = \"tls/server.key\"\n".to_owned();
+    web += "node = { b = { listen = \"127.0.0.1:8444\" }, c = { listen = \"127.0.0.1:8445\" } }\n[guest]";
+    site.edit("tiny/cluster.toml", "[guest]", &web);
 }
 
 /// JSON keys, routes and metrics, while the nodes of `tiny` run.
-pub fn of_nodes(site: &Site, serves: bool) -> Offered {
+pub fn of_nodes(site: &Site) -> Offered {
     let mut offered = Offered::new();
     for line in WITH_JSON {
         let printed = site.attempt("tiny", &format!("{line} --json")).stdout;
@@ -155,7 +144,7 @@ pub fn of_nodes(site: &Site, serves: bool) -> Offered {
         (WEB, "/"),
         (WEB, "/socket"),
     ];
-    for (server, path) in routes.into_iter().filter(|_| serves) {
+    for (server, path) in routes {
         let mut curl = Command::new("curl");
         curl.args([
             "-s",
@@ -205,16 +194,16 @@ fn metric(line: &str) -> Option<String> {
     ))
 }
 
-/// What the releases offered, of the kinds that begin with these words.
+/// What the release offers, of the kinds that begin with these words.
 fn released(kinds: &[&str]) -> Offered {
-    let lists = RELEASES.map(|release| fs::read_to_string(format!("{FOLDER}/{release}/offered.txt")).unwrap());
-    let lines = || lists.iter().flat_map(|list| list.lines());
+    let list = fs::read_to_string(LIST).unwrap();
     let of_kind = |kind: &&str| {
-        let found: Vec<String> = lines()
+        let found: Vec<String> = list
+            .lines()
             .filter(|line| line.starts_with(kind))
             .map(str::to_owned)
             .collect();
-        assert!(found.len() > 2, "the lists have too few lines of the kind {kind}");
+        assert!(found.len() > 2, "the list has too few lines of the kind {kind}");
         found
     };
     kinds.iter().flat_map(of_kind).collect()
@@ -223,25 +212,19 @@ fn released(kinds: &[&str]) -> Offered {
 fn missing(released: &Offered, offered: &Offered) -> Result<(), String> {
     match released.difference(offered).cloned().collect::<Vec<_>>().join("\n") {
         lines if lines.is_empty() => Ok(()),
-        lines => Err(format!("a release offered these, and this program does not:\n{lines}")),
+        lines => Err(format!(
+            "the latest release offers these, and this program does not:\n{lines}"
+        )),
     }
 }
 
 #[test]
 fn commands_flags_and_settings_stay() {
-    let Some(site) = Site::of("d552e9f", Database::Sqlite) else {
+    let Some(site) = Site::of(harness::lab::LATEST_RELEASE, Database::Sqlite) else {
         return;
     };
     let offered = &of_command_line(&site) | &of_settings(&site);
-    let mut released = released(&["command", "flag", "setting"]);
-    // An old name may be an alias that the help does not list.
-    released.retain(|line| match line.split_once(" quorate ") {
-        Some((_, words)) if !offered.contains(line) => {
-            let answer = said(&site.command("door", &format!("{words} -h")).output().unwrap());
-            answer.contains("unexpected argument") || answer.contains("unrecognized subcommand")
-        }
-        _ => true,
-    });
+    let released = released(&["command", "flag", "setting"]);
     missing(&released, &offered).unwrap_or_else(|lines| panic!("{lines}"));
 }
 
@@ -253,20 +236,20 @@ pub fn views_stay(site: &Site) {
 
 #[test]
 fn json_keys_metrics_and_routes_stay() {
-    let Some(site) = Site::of("d552e9f", Database::Sqlite) else {
+    let Some(site) = Site::of(harness::lab::LATEST_RELEASE, Database::Sqlite) else {
         return;
     };
     site.ends("tiny", "db migrate", 0);
     let mut released = released(&["json", "metric", "route"]);
-    assert!(serve(&site, &self::released(&["setting"])));
+    serve(&site);
     let mut nodes = site.start("tiny");
     nodes.type_in(b'd', "4 abcd");
     nodes.checkpoint();
-    let mut offered = of_nodes(&site, true);
+    let mut offered = of_nodes(&site);
     if offered.contains(&format!("route {WEB}/ 503")) {
         harness::skip("the routes of the browser console: the program was built without its page");
         released.retain(|line| !line.contains(WEB));
     }
     // Some keys appear only with a vote, or with the next heartbeat.
-    until(|| missing(&released, &offered).inspect_err(|_| offered.extend(of_nodes(&site, true))));
+    until(|| missing(&released, &offered).inspect_err(|_| offered.extend(of_nodes(&site))));
 }

@@ -12,7 +12,7 @@ use crate::{FOLDER, installed, offers};
 const DOOR: &str = "board = \"mps2-an385\"\nfirmware = \"door.elf\"";
 const TINY: &str = "board = \"virt-arm64\"\nkernel = \"Image\"\nram_mb = 32\ndisk = [{ image = \"root.img\" }]";
 
-fn write_machine(site: &Site, machine: &str, guest: &str) {
+pub fn write_machine(site: &Site, machine: &str, guest: &str) {
     let folder = site.path(machine);
     let mut cluster = format!("machine = \"{machine}\"\nstore = \"{}\"\n", site.store());
     cluster += "key_file = \"cluster.key\"\n";
@@ -28,6 +28,15 @@ fn write_machine(site: &Site, machine: &str, guest: &str) {
     // A made-up key: the logs in both databases are signed with it.
     fs::write(folder.join("cluster.key"), format!("{:064}\n", 1)).unwrap();
     tool(&folder, "chmod 600 cluster.key");
+}
+
+/// Compiles a file of `guests` into `pc.rom`.
+pub fn build_rom(folder: &Path, source: &str) {
+    let board = harness::source("machine/tests/programs/pc");
+    let options = "-O2 -ffreestanding -nostdlib -mgeneral-regs-only -mno-red-zone -fno-pic -static -fno-stack-protector \
+                   -fno-asynchronous-unwind-tables -Wl,--no-warn-rwx-segments,--build-id=none,--oformat=binary";
+    let sources = format!("-T {0}/rom.ld {0}/start.S {FOLDER}/guests/{source}", board.display());
+    tool(folder, &format!("x86_64-linux-gnu-gcc {options} {sources} -o pc.rom"));
 }
 
 fn build_guests(site: &Site) {
@@ -108,13 +117,13 @@ fn record_a_release() {
     offered.extend(offers::of_database(&site));
     offered.extend(offers::of_command_line(&site));
     offered.extend(offers::of_settings(&site));
-    let serves = offers::serve(&site, &offered);
+    offers::serve(&site);
     let mut nodes = site.start("tiny");
     nodes.type_in(b'd', "4 abcd");
     nodes.checkpoint();
-    offered.extend(offers::of_nodes(&site, serves));
+    offered.extend(offers::of_nodes(&site));
     let lines: Vec<String> = offered.into_iter().map(|line| line + "\n").collect();
-    fs::write(into.join("offered.txt"), lines.concat()).unwrap();
+    fs::write(offers::LIST, lines.concat()).unwrap();
     drop(nodes);
     installed::record(&program, &into);
 }

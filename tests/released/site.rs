@@ -13,7 +13,7 @@ use tempfile::TempDir;
 
 use crate::FOLDER;
 
-pub const RELEASES: [&str; 5] = ["9885944", "d552e9f", "3d90b67", "a07745f", "d122213"];
+pub const RELEASES: [&str; 6] = ["9885944", "d552e9f", "3d90b67", "a07745f", "d122213", "d45aa68"];
 pub const PROGRAM: &str = env!("CARGO_BIN_EXE_quorate");
 /// The store in the settings of a recording.
 pub const SQLITE: &str = "sqlite:../machines.db";
@@ -43,7 +43,7 @@ pub struct Nodes<'a> {
 
 pub fn nodes_of(machine: &str) -> &'static [&'static str] {
     match machine {
-        "tiny" => &["a", "b", "c"],
+        "tiny" | "quiet" | "asked" => &["a", "b", "c"],
         _ => &["a"],
     }
 }
@@ -109,8 +109,7 @@ impl Site {
     /// The machines as `release` left them, with this program.
     pub fn of(release: &str, database: Database) -> Option<Site> {
         let site = Site::empty(Path::new(PROGRAM), database)?;
-        fs::copy(format!("{FOLDER}/{release}/machines.tar.gz"), site.path("archive")).unwrap();
-        tool(site.folder.path(), "tar -xzf archive --no-same-owner");
+        site.unpack(&format!("{release}/machines.tar.gz"));
         for machine in ["door", "tiny"] {
             if database == Database::Postgres {
                 site.forget(machine); // the nodes remember the log in SQLite
@@ -122,8 +121,18 @@ impl Site {
                 .psql(&format!("\\i {}", site.path("machines.sql").display()))
                 .unwrap();
         }
-        site.sql("UPDATE heartbeat SET written = '2000-01-01 00:00:00'"); // whatever this host's clock says
+        site.age_heartbeats();
         Some(site)
+    }
+
+    pub fn unpack(&self, recording: &str) {
+        fs::copy(format!("{FOLDER}/{recording}"), self.path("archive")).unwrap();
+        tool(self.folder.path(), "tar -xzf archive --no-same-owner");
+    }
+
+    /// The recorded nodes count as stopped, whatever this host's clock says.
+    pub fn age_heartbeats(&self) {
+        self.sql("UPDATE heartbeat SET written = '2000-01-01 00:00:00'");
     }
 
     /// Empties the folders of the nodes.
@@ -191,30 +200,55 @@ impl Site {
         said(&done)
     }
 
+    fn start_node(&self, machine: &str, node: &str) -> Child {
+        let log = File::create(self.path(&format!("{machine}-{node}.log"))).unwrap();
+        let mut command = self.command(machine, &format!("-c {} run", settings_of(machine, node)));
+        command.stderr(log).spawn().unwrap()
+    }
+
     /// Starts all nodes of `machine`, and waits until they are ready.
     pub fn start<'a>(&'a self, machine: &'a str) -> Nodes<'a> {
-        let start = |node: &&str| {
-            let log = File::create(self.path(&format!("{machine}-{node}.log"))).unwrap();
-            let mut command = self.command(machine, &format!("-c {} run", settings_of(machine, node)));
-            command.stderr(log).spawn().unwrap()
-        };
         let mut nodes = Nodes {
             site: self,
             machine,
-            processes: nodes_of(machine).iter().map(start).collect(),
+            processes: Vec::from_iter(nodes_of(machine).iter().map(|node| self.start_node(machine, node))),
         };
-        nodes.wait_for("all are ready", |status| {
-            status["nodes"]
-                .as_array()
-                .unwrap()
-                .iter()
-                .all(|node| node["state"] == "ready")
-        });
+        nodes.wait_until_ready();
         nodes
     }
 }
 
 impl Nodes<'_> {
+    fn wait_until_ready(&mut self) {
+        self.wait_for("all are ready", |status| {
+            let nodes = status["nodes"].as_array().unwrap();
+            nodes.iter().all(|node| node["state"] == "ready")
+        });
+    }
+
+    /// Kills the last node, and starts it again.
+    pub fn restart_last(&mut self) {
+        let mut last = self.processes.pop().unwrap();
+        last.kill().unwrap();
+        last.wait().unwrap();
+        self.wait_for("the loss", |status| {
+            status["nodes"].as_array().unwrap().last().unwrap()["state"] != "ready"
+        });
+        let node = nodes_of(self.machine).last().unwrap();
+        self.processes.push(self.site.start_node(self.machine, node));
+        self.wait_until_ready();
+    }
+
+    /// The nodes run this program in the place of a release. Afterwards, the log names this program.
+    pub fn record_version(&mut self) {
+        self.site.ends(self.machine, "upgrade --try --wait 60", 0);
+        self.site.ends(self.machine, "upgrade --wait 60", 0);
+        self.wait_for("this version", |status| {
+            status["upgrade"]["version"] == env!("CARGO_PKG_VERSION")
+        });
+        self.wait_until_ready();
+    }
+
     /// Waits until the first node's status is as `wanted`, and returns it.
     pub fn wait_for(&mut self, what: &str, wanted: impl Fn(&Value) -> bool) -> Value {
         let (site, machine) = (self.site, self.machine);

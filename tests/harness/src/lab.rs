@@ -32,8 +32,8 @@ pub const TIMEOUT: Duration = Duration::from_secs(150);
 pub const HARDWARE_OF_0_2: u8 = 2;
 /// The same in releases 0.3.0 and 0.4.0.
 pub const HARDWARE_OF_0_3: u8 = 3;
-/// Its commit.
-pub const LATEST_RELEASE: &str = "d122213";
+/// The commit of release 0.5.0, the only one that upgrades live.
+pub const LATEST_RELEASE: &str = "d45aa68";
 
 /// Hosts of the database with [`StoreKind::Hosts`].
 const HOSTS: usize = 3;

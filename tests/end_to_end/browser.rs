@@ -91,7 +91,7 @@ impl Browser {
         pipe.write_all(format!("{call}\0").as_bytes()).unwrap();
         loop {
             let message = self.messages.recv_timeout(TIMEOUT);
-            let message = message.unwrap_or_else(|error| panic!("Chromium (tests/install test), {call}: {error}"));
+            let message = message.unwrap_or_else(|error| panic!("Chromium (tests/install test-all), {call}: {error}"));
             if message["id"] == call["id"] {
                 return message;
             }

@@ -30,11 +30,20 @@ fn votes_in_turns_find_wrong_bits_and_checkpoints_come_when_somebody_needs_one()
     flip_bits(lab.cluster.pid(1).unwrap());
     lab.wait("a split", || lab.log(0).contains("loading the last agreed state again"));
     lab.wait_answering();
-    in_default_guest("load compute");
     lab.wait_for_checkpoint();
 
+    // With traffic, the replay would have many entries.
+    let (status, before) = (|lab: &Lab| lab.cluster.status(0).unwrap(), checkpoint(&lab, 0));
+    let is_long = || status(&lab).committed > before + 1100 && status(&lab).checkpoints.unwrap().age_ms > 20_000;
+    lab.call(|| lab.wait("a long replay", is_long));
+    lab.cluster.start_node(2).unwrap();
+    lab.wait_readiness(2, Readiness::Ready);
+    assert!(checkpoint(&lab, 2) > before + 1100);
+
     // Without traffic, few entries hold much work.
-    let status = |lab: &Lab| lab.cluster.status(0).unwrap();
+    lab.cluster.kill(2);
+    in_default_guest("load compute");
+    lab.wait_for_checkpoint();
     lab.wait("a long replay", || status(&lab).checkpoints.unwrap().age_ms > 20_000);
     let end = status(&lab).committed;
     assert!(end < checkpoint(&lab, 0) + 1000);

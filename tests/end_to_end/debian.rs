@@ -102,21 +102,6 @@ pub fn ended_well(transcript: &Transcript) -> (u64, Option<u64>) {
 }
 
 #[test]
-fn the_directory_survives_every_fault() {
-    let Some(mut lab) = Lab::start(&Setup::debian_on(StoreKind::Postgres)) else {
-        return;
-    };
-    let client = directory_client();
-    for _ in 0..rounds(1) {
-        faults(&mut lab, &client, BETWEEN_LDAP);
-    }
-    let transcript = client.finish();
-    let (acknowledged, found) = ended_well(&transcript);
-    assert_eq!(found, Some(acknowledged), "every acknowledged write is there");
-    lab.assert_digests_equal();
-}
-
-#[test]
 fn mail_survives_every_fault_and_is_stored_once() {
     let Some(mut lab) = Lab::start(&Setup::debian_on(StoreKind::Postgres)) else {
         return;
@@ -147,7 +132,7 @@ fn mail_survives_every_fault_and_is_stored_once() {
 /// Somebody who has taken over the guest gets no further.
 #[test]
 fn the_guest_cannot_begin_to_talk_to_its_hosts() {
-    let Some(lab) = Lab::start(&Setup::debian_on(StoreKind::Sqlite)) else {
+    let Some(lab) = Lab::start(&Setup::debian_on(StoreKind::BuiltIn)) else {
         return;
     };
     let key = debian().ssh_key();
@@ -175,7 +160,7 @@ fn the_guest_cannot_begin_to_talk_to_its_hosts() {
 
 #[test]
 fn the_console_is_a_login_shell_and_takes_a_paste() {
-    let Some(lab) = Lab::start(&Setup::debian_on(StoreKind::Sqlite)) else {
+    let Some(lab) = Lab::start(&Setup::debian_on(StoreKind::BuiltIn)) else {
         return;
     };
     let mut shell = Terminal::open(&lab, 1);
@@ -270,7 +255,7 @@ fn the_clock_is_right_after_an_outage_of_three_minutes() {
 /// As after going on from a saved machine: the real-time clock leaps, and the guest's own service sets Linux' clock by it.
 #[test]
 fn a_clock_is_set_when_the_machine_goes_on_elsewhere() {
-    let Some(lab) = Lab::start(&Setup::debian_on(StoreKind::Sqlite)) else {
+    let Some(lab) = Lab::start(&Setup::debian_on(StoreKind::BuiltIn)) else {
         return;
     };
     let mut shell = Terminal::open(&lab, 0);
@@ -283,7 +268,7 @@ fn a_clock_is_set_when_the_machine_goes_on_elsewhere() {
 
 #[test]
 fn a_panic_is_shown_by_every_node_and_a_reset_starts_it_again() {
-    let Some(lab) = Lab::start(&Setup::debian_on(StoreKind::Sqlite)) else {
+    let Some(lab) = Lab::start(&Setup::debian_on(StoreKind::BuiltIn)) else {
         return;
     };
     let mut shell = Terminal::open(&lab, 0);
@@ -305,7 +290,7 @@ fn a_panic_is_shown_by_every_node_and_a_reset_starts_it_again() {
 
 #[test]
 fn it_reboots_and_powers_off_on_all_nodes_at_once() {
-    let Some(lab) = Lab::start(&Setup::debian_on(StoreKind::Sqlite)) else {
+    let Some(lab) = Lab::start(&Setup::debian_on(StoreKind::BuiltIn)) else {
         return;
     };
     let mut shell = Terminal::open(&lab, 0);

@@ -56,7 +56,7 @@ fn each_host_is_taken_out_once_and_nothing_else_may_be_out_meanwhile() {
 
 #[test]
 fn elsewhere_a_guest_with_anycast_gets_syns_and_no_other_computer_does() {
-    let Some(lab) = Lab::start(&Setup::on(StoreKind::Postgres)) else {
+    let Some(lab) = Lab::start(&Setup::on(StoreKind::BuiltIn)) else {
         return;
     };
     lab.fails(

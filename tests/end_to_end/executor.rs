@@ -53,7 +53,7 @@ fn descriptors(pid: u32) -> Vec<String> {
 #[test]
 #[ignore = "make soak"]
 fn a_stopped_one_is_killed_and_holds_up_no_end() {
-    let Some(mut lab) = Lab::start(&Setup::on(StoreKind::Sqlite)) else {
+    let Some(mut lab) = Lab::start(&Setup::on(StoreKind::BuiltIn)) else {
         return;
     };
     let (conversation, victim) = (lab.converse(), lab.sequencer());
@@ -78,7 +78,7 @@ fn a_stopped_one_is_killed_and_holds_up_no_end() {
 fn it_has_no_key_and_ends_with_its_node() {
     let setup = Setup {
         cluster_extra: OFTEN,
-        ..Setup::on(StoreKind::Sqlite)
+        ..Setup::on(StoreKind::BuiltIn)
     };
     let Some(mut lab) = Lab::start(&setup) else { return };
     let conversation = lab.converse();

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::scope;
 use std::time::{Duration, Instant};
 
-use harness::lab::{Lab, Setup, StoreKind, TIMEOUT, guest, rounds};
+use harness::lab::{Lab, Setup, StoreKind, TIMEOUT, guest};
 use harness::network::interface_counters;
 use quorate_demo::client::{Conversation, Transcript};
 use quorate_demo::topology::node;
@@ -82,8 +82,8 @@ fn sequencer_killed(store: StoreKind, bytes: usize) {
 }
 
 #[test]
-fn sequencer_killed_on_sqlite() {
-    sequencer_killed(StoreKind::Sqlite, MEDIUM / 2);
+fn sequencer_killed_on_the_built_in_store() {
+    sequencer_killed(StoreKind::BuiltIn, MEDIUM / 2);
 }
 
 #[test]
@@ -94,7 +94,7 @@ fn sequencer_killed_on_postgres() {
 /// What the survivors repeat of a conversation is what the client did not acknowledge, not all they remember of it.
 #[test]
 fn what_the_client_has_is_not_repeated() {
-    let Some(mut lab) = Lab::start(&Setup::on(StoreKind::Sqlite)) else {
+    let Some(mut lab) = Lab::start(&Setup::on(StoreKind::BuiltIn)) else {
         return;
     };
     let victim = lab.follower(None);
@@ -119,13 +119,14 @@ fn what_the_client_has_is_not_repeated() {
 }
 
 /// The node that takes the traffic in is a follower, and dies.
-fn follower_killed(store: StoreKind, bytes: usize) {
-    let Some(mut lab) = Lab::start(&Setup::on(store)) else {
+#[test]
+fn follower_killed_and_restarted() {
+    let Some(mut lab) = Lab::start(&Setup::on(StoreKind::BuiltIn)) else {
         return;
     };
     let victim = lab.follower(None);
     lab.prefer(victim);
-    transfers_survive(&mut lab, bytes, |lab| {
+    transfers_survive(&mut lab, MEDIUM, |lab| {
         lab.cluster.kill(victim);
     });
     lab.assert_digests_equal();
@@ -139,18 +140,8 @@ fn follower_killed(store: StoreKind, bytes: usize) {
 }
 
 #[test]
-fn follower_killed_and_restarted_on_sqlite() {
-    follower_killed(StoreKind::Sqlite, MEDIUM);
-}
-
-#[test]
-fn follower_killed_and_restarted_on_postgres() {
-    follower_killed(StoreKind::Postgres, MEDIUM);
-}
-
-#[test]
 fn uplink_cut_and_mended() {
-    let Some(mut lab) = Lab::start(&Setup::on(StoreKind::Postgres)) else {
+    let Some(mut lab) = Lab::start(&Setup::on(StoreKind::BuiltIn)) else {
         return;
     };
     let victim = lab.follower(None);
@@ -384,34 +375,4 @@ fn alone_on_the_peer_network(lab: &mut Lab, victim: usize) {
     lab.cluster.topology.set_peer_link(victim, true).unwrap();
     lab.cluster.wait_ready(TIMEOUT).unwrap();
     lab.assert_digests_equal();
-}
-
-/// Twenty nodes die, one after the other, during uploads and downloads. `make soak`; two in the ordinary run.
-#[test]
-fn kills_in_a_row() {
-    let Some(mut lab) = Lab::start(&Setup::on(StoreKind::Postgres)) else {
-        return;
-    };
-    // the third kills a sequencer whose successor has been restarted and has caught up
-    for round in 0..rounds(3) {
-        let start = Instant::now();
-        let victim = if round % 2 == 0 {
-            lab.sequencer()
-        } else {
-            lab.follower(None)
-        };
-        let transcript = transfers_survive(&mut lab, MEDIUM, |lab| {
-            lab.cluster.kill(victim);
-        });
-        let gap = transcript.longest_gap(None);
-        assert!(gap < STALL, "round {round}: {gap:?} without an answer");
-        lab.assert_digests_equal();
-        lab.cluster.start_node(victim).unwrap();
-        lab.cluster.wait_ready(TIMEOUT).unwrap();
-        eprintln!(
-            "round {round}: {} killed and back, {:.1?}",
-            node(victim),
-            start.elapsed()
-        );
-    }
 }

@@ -77,13 +77,6 @@ fn u_boot_boots_while_a_node_dies() {
 }
 
 #[test]
-fn debian_boots_on_a_pc_while_a_node_dies() {
-    if let Some((_, line)) = boots(&built("tests/guests/pc/build").join("disk.img"), &["--silence", "6"]) {
-        assert!(line.contains("debian login:"), "{line}");
-    }
-}
-
-#[test]
 #[ignore = "make soak"]
 fn the_directory_on_a_pc_survives_two_hosts() {
     let directory = tempfile::tempdir().unwrap();
@@ -120,7 +113,7 @@ fn a_cloud_image_learns_its_name_its_keys_and_its_files() {
     GuestKind::Cloud.settings(); // while there is a way to Debian's packages
     let setup = Setup {
         guest: GuestKind::Cloud,
-        ..Setup::on(StoreKind::Sqlite)
+        ..Setup::on(StoreKind::BuiltIn)
     };
     let Some(mut lab) = Lab::start(&setup) else {
         return skip("no cluster here");

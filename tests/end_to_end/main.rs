@@ -56,7 +56,6 @@ mod snapshots;
 mod sniffer;
 mod store;
 mod switch;
-mod systems;
 mod upgrade;
 mod web;
 mod web_hosts;

@@ -41,7 +41,7 @@ pub fn udp_echo_of(to: SocketAddr, sizes: &[usize]) {
 fn every_node_has_an_address_of_its_own() {
     let setup = Setup {
         own_addresses: true,
-        ..Setup::on(StoreKind::Sqlite)
+        ..Setup::on(StoreKind::BuiltIn)
     };
     let Some(mut lab) = Lab::start(&setup) else { return };
     let data = bulk::payload(1 << 20);
@@ -84,7 +84,7 @@ fn a_guest_over_ipv6() {
     if !has_ipv6() {
         return skip("this kernel has no IPv6");
     }
-    let Some(mut lab) = Lab::start(&Setup::on(StoreKind::Sqlite)) else {
+    let Some(mut lab) = Lab::start(&Setup::on(StoreKind::BuiltIn)) else {
         return;
     };
     let address = |port| SocketAddr::new(FIRMWARE_IPV6.into(), port);
@@ -120,7 +120,7 @@ fn a_guest_on_a_plain_segment() {
     let setup = Setup {
         mode: "l2",
         egress: "leader",
-        ..Setup::on(StoreKind::Sqlite)
+        ..Setup::on(StoreKind::BuiltIn)
     };
     let Some(mut lab) = Lab::start_nodes(&setup) else {
         return;

@@ -119,7 +119,7 @@ fn two_nics_and_a_vlan() {
         guest: GuestKind::Shell,
         second_nic: true,
         cluster_extra: "[checkpoint]\nevery_s = 2\n",
-        ..Setup::on(StoreKind::Sqlite)
+        ..Setup::on(StoreKind::BuiltIn)
     };
     let Some(mut lab) = Lab::start(&setup) else { return };
     let settings = settings::Config::at_start(&lab.cluster.node_directory(0).join("node.toml")).unwrap();

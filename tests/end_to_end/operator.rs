@@ -44,7 +44,7 @@ fn all_show(lab: &Lab, consoles: &[Console], text: &str) {
 
 #[test]
 fn consoles_and_resets() {
-    let Some(lab) = Lab::start(&Setup::on(StoreKind::Sqlite)) else {
+    let Some(lab) = Lab::start(&Setup::on(StoreKind::BuiltIn)) else {
         return;
     };
     let mut consoles = [Console::open(&lab, 0), Console::open(&lab, 1)];
@@ -94,7 +94,7 @@ fn packets(file: &std::path::Path, filter: &str) -> usize {
 
 #[test]
 fn captures() {
-    let Some(lab) = Lab::start(&Setup::on(StoreKind::Sqlite)) else {
+    let Some(lab) = Lab::start(&Setup::on(StoreKind::BuiltIn)) else {
         return;
     };
     let node = lab.cluster.router.route().node.unwrap();
@@ -203,7 +203,7 @@ fn only_operators_type_and_reset() {
     key_of("mallory", &file("mallory"));
     let setup = Setup {
         cluster_extra: lines.clone().leak(),
-        ..Setup::on(StoreKind::Sqlite)
+        ..Setup::on(StoreKind::BuiltIn)
     };
     let Some(mut lab) = Lab::start(&setup) else {
         return;

@@ -55,7 +55,7 @@ fn speaker_gives_up(lab: &Lab, conversation: &Conversation, hop: &str, strike: i
 
 #[test]
 fn a_speaker_that_clients_cannot_reach_gives_up_and_the_hop_is_named() {
-    let Some(lab) = floating(&Setup::floating(StoreKind::Sqlite)) else {
+    let Some(lab) = floating(&Setup::floating(StoreKind::BuiltIn)) else {
         return;
     };
     let conversation = stream((FLOATING, 7).into());
@@ -76,7 +76,7 @@ fn a_speaker_that_clients_cannot_reach_gives_up_and_the_hop_is_named() {
 fn of_two_nodes_the_one_with_the_neighbours_serves_and_without_any_both_do() {
     let setup = Setup {
         nodes: 2,
-        ..Setup::floating(StoreKind::Sqlite)
+        ..Setup::floating(StoreKind::BuiltIn)
     };
     let Some(lab) = floating(&setup) else { return };
     let conversation = stream((FLOATING, 7).into());
@@ -97,7 +97,7 @@ fn of_two_nodes_the_one_with_the_neighbours_serves_and_without_any_both_do() {
 fn of_two_nodes_that_know_no_neighbour_the_one_serves_that_hears_a_client_ask() {
     let setup = Setup {
         nodes: 2,
-        ..Setup::floating(StoreKind::Sqlite)
+        ..Setup::floating(StoreKind::BuiltIn)
     };
     let Some(lab) = Lab::start_nodes(&setup) else { return };
     lab.wait_reached();
@@ -132,7 +132,7 @@ fn a_bridged_speaker_without_the_network_gives_up_and_its_bridge_keeps_its_mtu()
 
 #[test]
 fn floating_addresses_pass_firewalls_that_forward_nothing_and_a_switch_that_snoops() {
-    let Some(lab) = floating(&Setup::floating(StoreKind::Sqlite)) else {
+    let Some(lab) = floating(&Setup::floating(StoreKind::BuiltIn)) else {
         return;
     };
     let _services = lab.start_lan_services();
@@ -180,7 +180,7 @@ fn floating_addresses_pass_firewalls_that_forward_nothing_and_a_switch_that_snoo
 
 #[test]
 fn with_anycast_the_firewall_is_passed_by_and_a_host_that_passes_nothing_on_loses_its_route() {
-    let Some(lab) = Lab::start(&Setup::on(StoreKind::Sqlite)) else {
+    let Some(lab) = Lab::start(&Setup::on(StoreKind::BuiltIn)) else {
         return;
     };
     lab.cluster.prepare_host(2).unwrap(); // the service restores only a rule that it has seen

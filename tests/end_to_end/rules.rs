@@ -116,7 +116,7 @@ fn assert_datagram_refused(lab: &Lab) {
 fn rules_map_restrict_and_refuse_and_change_while_the_guest_runs() {
     let setup = Setup {
         network_extra: RULES,
-        ..Setup::floating(StoreKind::Sqlite)
+        ..Setup::floating(StoreKind::BuiltIn)
     };
     let Some(lab) = Lab::start(&setup) else { return };
     sh(&format!("ip -n client addr add {TRUSTED}/24 dev {CLIENT_NIC}"));
@@ -171,7 +171,7 @@ fn handshakes_that_end_with_a_reset_do_not_switch_syn_cookies_on() {
     const CLOSED: u16 = 8;
     let setup = Setup {
         network_extra: "flows_max = 4096\n",
-        ..Setup::on(StoreKind::Sqlite)
+        ..Setup::on(StoreKind::BuiltIn)
     };
     let Some(lab) = Lab::start(&setup) else { return };
     for _ in 0..HANDSHAKES {

@@ -35,7 +35,7 @@ impl Running {
     /// Starts `command` on the host of node 1.
     fn start(command: &mut Command) -> Running {
         let child = topology::spawn(&node(1), command.stdout(Stdio::piped()));
-        Running(child.unwrap_or_else(|error| panic!("{command:?}: {error}; run `tests/install test`")))
+        Running(child.unwrap_or_else(|error| panic!("{command:?}: {error}; run `tests/install test-all`")))
     }
 
     fn first_line(&mut self) -> String {
@@ -156,7 +156,7 @@ fn people_use_screens_at_all_nodes_and_one_node_dies() {
         guest_extra: "screen = { width = 648, height = 410, seats = 2 }\n",
         cluster_extra: OFTEN,
         node_extra: format!("[vnc]\nlisten = \"127.0.0.1:5900\"\n{files}").leak(),
-        ..Setup::on(StoreKind::Postgres)
+        ..Setup::on(StoreKind::BuiltIn)
     };
     let Some((mut lab, mut console)) = start(setup) else {
         return;

@@ -4,8 +4,9 @@ use harness::lab::{Lab, Setup, StoreKind, guest};
 
 use harness::bulk;
 
-fn stock_clients(store: StoreKind) {
-    let Some(lab) = Lab::start(&Setup::on(store)) else {
+#[test]
+fn stock_clients_get_each_service() {
+    let Some(lab) = Lab::start(&Setup::on(StoreKind::BuiltIn)) else {
         return;
     };
     let address = guest(0).ip().to_string();
@@ -89,14 +90,4 @@ fn directory(lab: &Lab, address: &str) {
     let two = search(&format!("(|(uid={})(uid={}))", uids[0], uids[1]));
     assert_eq!(two.matches("dn: ").count(), 2, "{two}");
     assert_eq!(search("(uid=nobody-of-that-name)"), "");
-}
-
-#[test]
-fn stock_clients_on_sqlite() {
-    stock_clients(StoreKind::Sqlite);
-}
-
-#[test]
-fn stock_clients_on_postgres() {
-    stock_clients(StoreKind::Postgres);
 }

@@ -97,7 +97,7 @@ fn the_address_moves(lab: &mut Lab, answers_as: impl Fn(usize, Mac)) {
 
 #[test]
 fn neighbours_and_hosts_reach_a_floating_address() {
-    let Some(mut lab) = floating(&Setup::floating(StoreKind::Sqlite)) else {
+    let Some(mut lab) = floating(&Setup::floating(StoreKind::BuiltIn)) else {
         return;
     };
     for address in ADDRESSES {
@@ -130,7 +130,7 @@ fn neighbours_and_hosts_reach_a_floating_address() {
 
 #[test]
 fn a_floating_address_survives_a_drain_and_a_loss_of_power() {
-    let Some(mut lab) = floating(&Setup::floating(StoreKind::Postgres)) else {
+    let Some(mut lab) = floating(&Setup::floating(StoreKind::BuiltIn)) else {
         return;
     };
     the_address_moves(&mut lab, |speaker, answerer| {
@@ -147,7 +147,7 @@ fn a_floating_address_survives_a_drain_and_a_loss_of_power() {
 fn a_floating_address_with_taps_in_bridges() {
     let setup = Setup {
         switch: Some(Attachment::BridgeWithTap),
-        ..Setup::floating(StoreKind::Postgres)
+        ..Setup::floating(StoreKind::BuiltIn)
     };
     let Some(mut lab) = floating(&setup) else { return };
     the_address_moves(&mut lab, |speaker, answerer| {
@@ -160,7 +160,7 @@ fn a_floating_address_with_taps_in_bridges() {
 #[test]
 #[ignore = "make soak"]
 fn speakers_lose_their_power_in_a_row_and_come_back() {
-    let Some(mut lab) = floating(&Setup::floating(StoreKind::Postgres)) else {
+    let Some(mut lab) = floating(&Setup::floating(StoreKind::BuiltIn)) else {
         return;
     };
     let conversation = lab.converse();
@@ -194,7 +194,7 @@ pub fn bridged_on(nodes: usize, guest: GuestKind) -> Option<Lab> {
         mode: "l2",
         egress: "leader",
         network_extra: "bridge = 'br0'\n",
-        ..Setup::on(StoreKind::Sqlite)
+        ..Setup::on(StoreKind::BuiltIn)
     })?;
     sh(&format!("ip -n client addr add 10.77.0.9/24 dev {CLIENT_NIC}"));
     Some(lab)

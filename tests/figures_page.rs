@@ -18,7 +18,7 @@ use std::time::Duration;
 use measured::Figures;
 use results::Results;
 
-const CATALOGUE: &str = "@hardware\n@group native\n@on none; arm64\n= native_ratio_geomean; times; slowdown\n\n@method {rounds_native} rounds.\n\n\
+const CATALOGUE: &str = "@hardware\n@group native\n@on none; arm64\n= native_pc_ratio_geomean; times; slowdown\n\n@method {rounds_native} rounds.\n\n\
                          @group echo\n@on SQLite; PC\n= echo_p50_ms; ms; echo\n@on built-in; PC\n= append_p50_ms; ms; append\n";
 
 fn figures(pairs: &[(&str, f64)]) -> Vec<(String, f64)> {
@@ -33,7 +33,7 @@ fn published_figures() -> Vec<(String, f64)> {
 fn with_native() -> Results {
     let mut results = Results::default();
     let native = [
-        ("native_ratio_geomean", 1236.0),
+        ("native_pc_ratio_geomean", 1236.0),
         ("rounds_native", 5.0),
         ("noise_native_percent", 2.2),
     ];
@@ -96,11 +96,14 @@ fn a_run_replaces_its_own_group_and_keeps_the_others() {
 fn only_a_figure_beyond_its_guard_breaks_it() {
     let missed = |key, value| bounds::broken_guards(&figures(&[(key, value)])).len();
     assert_eq!(
-        [0.0, 1.0, f64::NAN].map(|value| missed("answers_lost_of_10000", value)),
+        [50.0, 51.0, f64::NAN].map(|value| missed("flood_log_inputs_per_s", value)),
         [0, 1, 1]
     );
-    assert_eq!([0.0, 1e9].map(|value| missed("replicated_over_local", value)), [1, 0]);
-    assert_eq!(missed("echo_p50_ms", 1e9), 0, "a time has no guard");
+    assert_eq!(
+        [0.0, 1e9].map(|value| missed("default_in_mb_s_over_release", value)),
+        [1, 0]
+    );
+    assert_eq!(missed("default_ldap_p50_ms", 1e9), 0, "a time has no guard");
 }
 
 #[test]
@@ -114,22 +117,30 @@ fn a_figure_that_gets_worse_by_half_breaks_its_guard_and_so_does_a_time_that_dou
         let breaks = |value| !bounds::broken_guards(&figures(&[(key, value)])).is_empty();
         bounds::has_guard(key) && !breaks(value * factor + 1e-9) && !breaks(value / factor - 1e-9)
     };
-    let all = published_figures().into_iter();
+    // A ratio to the latest release need not be published. It is 1 for a build that is as fast as the release.
+    let ratios = published_figures().into_iter().flat_map(|(key, _)| {
+        [
+            format!("{key}_over_release"),
+            key.replace("native_pc_ratio_", "latest_ratio_"),
+        ]
+    });
+    let ratios = ratios.filter(|key| key.ends_with("_over_release") || key.starts_with("latest_"));
+    let all = published_figures().into_iter().chain(ratios.map(|key| (key, 1.0)));
     let loose = all.filter(|(key, value)| is_loose(key, *value));
     assert_eq!(loose.map(|(key, _)| key).collect::<Vec<_>>(), expected);
 }
 
 #[test]
 fn a_missed_goal_is_said_and_fails_nothing() {
-    let between = figures(&[("replicated_over_local", 0.75)]);
+    let between = figures(&[("native_pc_ratio_geomean", 3.5)]);
     assert_eq!(
         bounds::missed_goals(&between),
-        ["replicated_over_local is 0.750, and misses its goal of at least 0.8"]
+        ["native_pc_ratio_geomean is 3.500, and misses its goal of at most 3"]
     );
     assert!(bounds::broken_guards(&between).is_empty());
     assert_eq!(
-        bounds::verdicts("replicated_over_local", 0.75),
-        ["at least 0.8: missed", "at least 0.7"]
+        bounds::verdicts("native_pc_ratio_geomean", 3.5),
+        ["at most 3: missed", "at most 4.5"]
     );
 }
 
@@ -143,14 +154,6 @@ fn publishing_takes_only_the_groups_that_were_measured_and_are_named() {
     let values = ["rounds_native", "stale", "echo_p50_ms", "unpublished"].map(|key| published.figure(key));
     assert_eq!(values, [Some(5.0), None, Some(2.0), None]);
     assert_eq!(published.hardware("echo"), Some("host B"));
-}
-
-#[test]
-fn a_group_without_rows_keeps_the_values_of_its_guards() {
-    let (catalogue, mut published) = ("@guards echo native\n", Results::default());
-    published.take_groups(&with_native(), page::groups(catalogue));
-    assert_eq!(published.figure("rounds_native"), Some(5.0));
-    assert_eq!(page::render(catalogue, &published).unwrap(), "`echo`, `native`.\n");
 }
 
 #[test]
@@ -181,7 +184,7 @@ fn the_page_has_a_row_for_each_figure_with_method_and_hardware() {
     let echo = figures(&[("echo_p50_ms", 0.5678), ("append_p50_ms", 0.3)]);
     results.replace_group("echo", "host A", &echo);
     let head = "| figure | store | board | value | goal | guard |\n|---|---|---|--:|---|---|\n";
-    let [goal, guard] = bounds::verdicts("native_ratio_geomean", 1236.0);
+    let [goal, guard] = bounds::verdicts("native_pc_ratio_geomean", 1236.0);
     assert!(goal.ends_with(": missed") && guard.ends_with(": broken"));
     let expected = format!(
         "- All figures were measured with host A.\n{head}| slowdown | none | arm64 | 1240 times | {goal} | {guard} |\n\nMethod (group `native`, noise 2 %): 5 rounds.\n\n\

@@ -3,23 +3,20 @@
 
 use std::net::Ipv4Addr;
 use std::path::Path;
+use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use harness::lab::guests::in_default_guest;
-use harness::lab::{GuestKind, HARDWARE_OF_0_2, HARDWARE_OF_0_3, Lab, Setup, StoreKind, TIMEOUT, debian_on, python};
-use machine::CpuModel;
-use quorate_demo::debian::{Boot, Debian, DebianError};
+use harness::lab::{GuestKind, Lab, Setup, StoreKind, debian_on, python};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use quorate_demo::debian::{Boot, Debian};
 use quorate_demo::topology::switch::FLOATING;
-use quorate_guest::files::solo::Solo;
-use quorate_guest::settings::PC_CPU;
 use tempfile::TempDir;
 
-use crate::built_in::{end, gap};
 use crate::over_release::{self, Program};
 use crate::qemu::PC_V3;
-use crate::services::{GUEST, beside_qemu_with, search, serve};
-use crate::sizes::write_command;
-use crate::spent::nodes_s;
+use crate::services::{GUEST, beside_qemu_with, search_p50_ms};
 use crate::throughput::{BYTES, CUBIC, SINKS, SOURCES, at, listen, pull, push};
 use crate::{Figures, apart};
 
@@ -33,95 +30,60 @@ const FAULTS: usize = 5;
 const TRANSFERS: u16 = 2;
 /// Twice what a guest may write before its disks are slowed.
 const WRITTEN_MIB: u64 = 512;
-const IDLE: Duration = Duration::from_secs(20);
+/// Writes so many MiB to the second disk. Each block differs from all others, and none can be compressed.
+const WRITE: &str = "import os, sys
+disk, block = os.open('/dev/vdb', os.O_WRONLY), bytearray(os.urandom(1 << 20))
+for n in range(int(sys.argv[1])):
+    for at in range(0, 1 << 20, 4096): block[at:at + 8] = (n << 20 | at).to_bytes(8, 'big')
+    os.write(disk, block)
+os.fsync(disk)";
+/// A client talks so long before a fault.
+const BEFORE: Duration = Duration::from_secs(1);
 
-/// The guest, booted once and saved. It has a second disk.
+/// The guest, booted once and saved. It has a second disk. This build and the latest release both go on from there.
 pub struct Booted {
     settings: &'static str,
     _files: TempDir,
 }
 
 impl Booted {
-    /// The disk is empty, and has so many MiB.
-    pub fn new(disk_mib: u64) -> Booted {
-        Booted::by(disk_mib, |debian, disk| debian.solo(disk, CPUS))
-    }
-
-    /// The same as releases 0.3.0 and 0.4.0 have it.
-    fn for_latest_release(disk_mib: u64) -> Booted {
-        Booted::by(disk_mib, |debian, disk| solo_of_0_3(debian, disk, CPUS))
-    }
-
-    /// The same as release 0.2.0 has it.
-    pub fn released(disk_mib: u64) -> Booted {
-        Booted::by(disk_mib, |debian, disk| {
-            debian.solo_as_released(disk, CPUS, HARDWARE_OF_0_2)
-        })
-    }
-
-    pub fn with_disk(disk: &Path, cpus: u8) -> Booted {
-        Booted::save(
-            debian_on(BOARD).solo(disk, cpus),
-            (disk, cpus),
-            tempfile::tempdir().unwrap(),
-        )
-    }
-
-    /// With one vCPU of this model.
-    pub fn with_cpu(disk: &Path, model: CpuModel) -> Booted {
-        let solo = debian_on(BOARD).solo_with(disk, |guest| {
-            guest.cpu = Some(model).filter(|it| *it != CpuModel::default());
-            guest.pc.iter_mut().for_each(|pc| pc.cpu = model);
-        });
-        let booted = Booted::save(solo, (disk, CPUS), tempfile::tempdir().unwrap());
-        Booted {
-            settings: booted.settings.replace(&PC_CPU.to_string(), &model.to_string()).leak(),
-            ..booted
-        }
-    }
-
-    /// The same as releases 0.3.0 and 0.4.0 have it. Its [`Setup`] needs [`HARDWARE_OF_0_3`].
-    pub fn released_with_disk(disk: &Path, cpus: u8) -> Booted {
-        let solo = solo_of_0_3(&debian_on(BOARD), disk, cpus);
-        Booted::save(solo, (disk, cpus), tempfile::tempdir().unwrap())
-    }
-
-    fn by(disk_mib: u64, boot: impl FnOnce(&Debian, &Path) -> Result<Solo, DebianError>) -> Booted {
+    fn with_empty_disk() -> Booted {
         python(); // a cluster's namespace reaches no packages
         let files = tempfile::tempdir().unwrap();
         let disk = files.path().join("empty.img");
-        std::fs::File::create(&disk).unwrap().set_len(disk_mib << 20).unwrap();
-        Booted::save(boot(&debian_on(BOARD), &disk), (&disk, CPUS), files)
+        std::fs::File::create(&disk)
+            .unwrap()
+            .set_len(WRITTEN_MIB << 20)
+            .unwrap();
+        Booted::save(&disk, files)
     }
 
-    fn save(machine: Result<Solo, DebianError>, (disk, cpus): (&Path, u8), files: TempDir) -> Booted {
-        let saved = files.path().join("booted.quorate");
+    pub fn with_disk(disk: &Path) -> Booted {
+        Booted::save(disk, tempfile::tempdir().unwrap())
+    }
+
+    fn save(disk: &Path, files: TempDir) -> Booted {
+        let (debian, saved) = (debian_on(BOARD), files.path().join("booted.quorate"));
+        let machine = debian.solo(disk, CPUS);
         std::fs::write(&saved, machine.expect("the guest boots").guest().save_machine().0).unwrap();
-        let guest = debian_on(BOARD).settings(Boot::Services, Some(&saved));
-        let cpus = String::from_iter((cpus > 1).then(|| format!("cpus = {cpus}\ncpus_max = {cpus}\n")));
-        let settings = format!("{cpus}{guest}[[guest.disk]]\nimage = {disk:?}\nraw = true\n");
+        let guest = debian.settings(Boot::Services, Some(&saved));
         Booted {
-            settings: settings.leak(),
+            settings: format!("{guest}[[guest.disk]]\nimage = {disk:?}\nraw = true\n").leak(),
             _files: files,
         }
     }
 
-    pub fn setup(&self, store: StoreKind) -> Setup {
+    pub fn setup(&self, store: StoreKind, program: Program) -> Setup {
         let installed = Setup::default_installation();
         Setup {
             store,
+            program,
             guest: GuestKind::Custom,
             guest_extra: self.settings,
             network_extra: (installed.network_extra.to_owned() + &Debian::network_settings()).leak(),
             ..installed
         }
     }
-}
-
-fn solo_of_0_3(debian: &Debian, disk: &Path, cpus: u8) -> Result<Solo, DebianError> {
-    let mut solo = debian.solo_as_released(disk, cpus, HARDWARE_OF_0_3)?;
-    solo.use_latest_revision();
-    Ok(solo)
 }
 
 /// A cluster that has stored its first checkpoint, which has all of the guest's memory.
@@ -138,34 +100,41 @@ pub fn finish(lab: &Lab) {
     let nodes = hosts.iter().filter_map(|host| lab.cluster.pid(*host));
     let members = hosts.iter().filter_map(|host| lab.cluster.member_pid(*host));
     for pid in Vec::from_iter(nodes.chain(members)) {
-        end(lab, pid);
+        kill(Pid::from_raw(pid.cast_signed()), Signal::SIGTERM).unwrap();
+        let state = || std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
+        lab.wait("a process to end", || state().contains(") Z "));
     }
 }
 
-pub fn start_echo() {
+fn start_echo() {
     in_default_guest(
         "busybox nc -ll -p 7 -e /bin/cat >/dev/null 2>&1 </dev/null & until busybox nc 127.0.0.1 7 </dev/null; do sleep 0.1; done",
     );
 }
 
-/// The host with all roles loses its power, and comes back.
-pub fn power_gap(lab: &mut Lab) -> Duration {
+/// The host with all roles loses its power, and comes back. Returns a streaming client's longest silence.
+fn power_gap(lab: &mut Lab) -> Duration {
     let host = lab.gather_roles();
-    let gap = gap(lab, |lab| lab.power_off(host));
+    let conversation = lab.converse();
+    std::thread::sleep(BEFORE);
+    let struck = Instant::now();
+    lab.power_off(host);
+    (0..3).for_each(|_| lab.goes_on(&conversation));
+    let transcript = conversation.finish();
+    assert_eq!((transcript.broken.as_deref(), transcript.bytes_lost()), (None, 0));
     lab.power_on(host);
     lab.cluster.wait_members().unwrap();
     lab.wait_answering();
-    gap
+    transcript.longest_gap(Some(struck))
 }
 
 pub fn measure(figures: &mut Figures) {
-    let booted = [Booted::new(WRITTEN_MIB), Booted::for_latest_release(WRITTEN_MIB)];
+    let booted = Booted::with_empty_disk();
     let cluster = |round: &mut Figures, (side, store): (&str, StoreKind), program: Program| {
-        let setup = booted[usize::from(program.is_some())].setup(store);
-        let lab = start(&setup.with_release(program));
+        let lab = start(&booted.setup(store, program));
         measure_network(round, side, FLOATING);
         round.add(&format!("{side}_disk_mb_s"), written_mb_s(&lab));
-        round.add(&format!("{side}_backup_mb_s"), crate::backups::first_mb_s(&lab));
+        round.add(&format!("{side}_backup_mb_s"), backup_mb_s(&lab));
         finish(&lab);
     };
     figures.medians("default", ROUNDS, |round| {
@@ -173,11 +142,7 @@ pub fn measure(figures: &mut Figures) {
         over_release::measure(round, |side, program| cluster(side, built_in, program));
         apart(|| cluster(round, postgres, None));
         let parts = debian_on(BOARD).parts(Boot::Services);
-        apart(|| {
-            beside_qemu_with(PC_V3.with_cpus(CPUS), &parts, || {
-                measure_network(round, "pc_qemu", GUEST)
-            })
-        });
+        apart(|| beside_qemu_with(PC_V3, &parts, || measure_network(round, "pc_qemu", GUEST)));
         for (figure, unit) in [("ldap", "p50_ms"), ("in", "mb_s"), ("out", "mb_s"), ("disk", "mb_s")] {
             for peer in ["postgres", "qemu"] {
                 let of = |side: &str| round.get(&format!("{side}_{figure}_{unit}"));
@@ -190,7 +155,7 @@ pub fn measure(figures: &mut Figures) {
 }
 
 fn measure_network(round: &mut Figures, side: &str, guest: Ipv4Addr) {
-    round.add(&format!("{side}_ldap_p50_ms"), serve(search(guest)).p50_ms);
+    round.add(&format!("{side}_ldap_p50_ms"), search_p50_ms(guest));
     listen(guest, TRANSFERS, TRANSFERS);
     let [mut into, mut out] = [Duration::ZERO; 2];
     for number in 0..TRANSFERS {
@@ -207,19 +172,29 @@ fn measure_network(round: &mut Figures, side: &str, guest: Ipv4Addr) {
 fn written_mb_s(lab: &Lab) -> f64 {
     lab.wait_for_checkpoint();
     let begun = Instant::now();
-    in_default_guest(&write_command(WRITTEN_MIB));
+    in_default_guest(&format!("python3 -c \"{WRITE}\" {WRITTEN_MIB}"));
     lab.wait_for_checkpoint();
     (WRITTEN_MIB << 20) as f64 / 1e6 / begun.elapsed().as_secs_f64()
 }
 
+/// The speed of a first backup, by the size of its files.
+fn backup_mb_s(lab: &Lab) -> f64 {
+    let directory = tempfile::tempdir().unwrap();
+    let (mut command, begun) = (lab.quorate(0, &["backup"]), Instant::now());
+    command.arg(directory.path().join("backups")).stdout(Stdio::null());
+    assert!(command.status().unwrap().success());
+    let seconds = begun.elapsed().as_secs_f64();
+    let size = harness::shell::printed(&format!("du -s --block-size=1 {:?} | cut -f1", directory.path()));
+    size.trim().parse::<f64>().unwrap() / 1e6 / seconds
+}
+
 /// The host that loses its power has the sequencer, the guest's address and etcd's leader. PostgreSQL is on none of the hosts.
 pub fn measure_failover(figures: &mut Figures) {
-    let booted = [Booted::new(WRITTEN_MIB), Booted::for_latest_release(WRITTEN_MIB)];
+    let booted = Booted::with_empty_disk();
     figures.add("rounds_default_failover", FAULTS as f64);
     for (side, store) in STORES {
         over_release::measure(figures, |figures, program| {
-            let setup = booted[usize::from(program.is_some())].setup(store);
-            let mut lab = start(&setup.with_release(program));
+            let mut lab = start(&booted.setup(store, program));
             start_echo();
             let gaps: Vec<Duration> = (0..FAULTS).map(|_| power_gap(&mut lab)).collect();
             lab.assert_digests_equal();
@@ -227,73 +202,4 @@ pub fn measure_failover(figures: &mut Figures) {
             figures.add_gaps(&format!("{side}_gap_powered_off"), &gaps);
         });
     }
-}
-
-/// The speaker's host loses the clients' network, but keeps its carrier and its links to the other hosts.
-pub fn measure_lost_network(figures: &mut Figures) {
-    figures.add("rounds_lost_network", FAULTS as f64);
-    let booted = Booted::new(WRITTEN_MIB);
-    let gaps: Vec<Duration> = apart(|| {
-        let mut lab = start(&booted.setup(StoreKind::BuiltIn));
-        start_echo();
-        let fault = |_| {
-            lab.cut_off(&[]);
-            lab.wait_reached();
-            let speaker = lab.speaker();
-            gap(&mut lab, |lab| lab.cut_off(&[speaker]))
-        };
-        let gaps = (0..FAULTS).map(fault).collect();
-        finish(&lab);
-        gaps
-    });
-    println!("  {gaps:.0?}");
-    figures.add_gaps("default_gap_lost_network", &gaps);
-    figures.add_gaps(
-        "keepalived_gap_lost_network",
-        &apart(|| crate::keepalived::gaps(FAULTS)),
-    );
-}
-
-/// The same idle cluster with a floating address, and with one outside the hosts' network, which has neither probes nor a responder.
-pub fn measure_probes(figures: &mut Figures) {
-    let booted = Booted::new(1);
-    let probed = booted.setup(StoreKind::BuiltIn);
-    let elsewhere = probed
-        .network_extra
-        .replace("'10.9.0.150', '2001:db8:a::150'", "'203.0.113.10'");
-    let unprobed = Setup {
-        network_extra: elsewhere.leak(),
-        ..probed.clone()
-    };
-    let idle_percent = |setup: &Setup| {
-        let lab = Lab::start_nodes(setup).expect("the benchmarks need root and etcd");
-        lab.cluster.wait_ready(TIMEOUT).unwrap();
-        lab.wait_for_checkpoint();
-        lab.wait_for_checkpoint();
-        let (before, begun) = (nodes_s(&lab), Instant::now());
-        std::thread::sleep(IDLE);
-        let percent = (nodes_s(&lab) - before) / begun.elapsed().as_secs_f64() * 100.0;
-        finish(&lab);
-        percent
-    };
-    figures.medians("probes", ROUNDS, |round| {
-        let [with, without] = [&probed, &unprobed].map(|setup| apart(|| idle_percent(setup)));
-        round.add("probes_idle_cpu_percent", with);
-        round.add("probes_idle_cpu_ratio", with / without);
-    });
-}
-
-/// Runs a bash `script` in the guest, and discards what the script prints.
-pub fn run_script(script: &str) {
-    in_default_guest(&format!("bash <<'END' >/dev/null 2>&1\n{script}\nEND"));
-}
-
-/// How long a client waits for [`run_script`], without its login.
-pub fn time_script(script: &str) -> Duration {
-    let [whole, login] = [script, "true"].map(|script| {
-        let start = Instant::now();
-        run_script(script);
-        start.elapsed()
-    });
-    whole.saturating_sub(login)
 }

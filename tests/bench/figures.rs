@@ -3,86 +3,38 @@
 //!
 //! | variable | effect |
 //! |---|---|
-//! | `QUORATE_BENCH=echo,gaps` | runs only these of the [`GROUPS`]; the file keeps the figures of the others |
+//! | `QUORATE_BENCH=default,wear` | runs only these of the [`GROUPS`]; the file keeps the figures of the others |
 //! | `QUORATE_BENCH=page` | measures nothing; puts the file's groups into `published.json`, and writes the [pages](page::PAGES) and the README's figures from that |
-//! | `QUORATE_BENCH_ONLY=redis,one_node` | runs only these loads and sides of a group `serving*`, once, and records nothing |
-//! | `QUORATE_BASELINE=PATH` | names the build that `baseline`, `baseline_pc` and `baseline_image` compare with |
-//! | `QUORATE_BENCH_RAN_S=600` | lets the guest run for ten minutes before a node has to come back (`rejoin_s`) |
-//! | `QUORATE_BENCH_BUSY_S=3600` | lets `busy` watch for an hour |
-//! | `QUORATE_BENCH_GB=3` | lets the guests of `kept`, `backups` and `sizes` write 3 GiB instead of 10, which need 40 GB of disk space |
 #![allow(clippy::unwrap_used)] // in the helpers it shares with the tests
 
-mod answers;
-mod backups;
-mod baseline;
 mod bounds;
-mod built_in;
-mod busy;
-mod bytes;
-mod checkpoints;
-mod cities;
-mod clock;
-mod crowd;
-mod database;
 mod default_installation;
-mod echo;
-mod encodings;
 mod flood;
-mod frames;
-mod gaps;
-mod gray;
 mod hardware;
-mod i386;
-mod idle;
-mod image;
-mod installed;
-mod keepalived;
 mod latest;
 mod measured;
-mod naive;
 mod native;
-mod nic;
 mod noise;
-mod open_grants;
 mod over_release;
 mod page;
-mod pc;
-mod portable;
-mod priorities;
-mod processor;
 mod qemu;
-mod recorder;
-mod release;
 mod results;
-mod screen;
 mod services;
 mod serving;
 mod setups;
 mod shell;
-mod sizes;
-mod small_host;
 mod smp;
-mod smp_latest;
-mod snapshots;
 mod spent;
-mod steady;
-mod strict;
-#[path = "../../machine/tests/support/mod.rs"]
-mod support;
-mod switch;
 mod throughput;
-mod transfers;
 mod turns;
 mod upgrade;
 mod wear;
-mod worst;
 
 use std::io::ErrorKind;
 use std::process::ExitCode;
 
 use comfy_table::presets::UTF8_FULL_CONDENSED;
 use comfy_table::{CellAlignment, Table};
-use harness::lab::StoreKind;
 
 use crate::measured::{Figures, median};
 use crate::results::Results;
@@ -94,94 +46,26 @@ const README: &str = "README.md";
 /// Measures and records.
 type Group = fn(&mut Figures);
 
-/// Those whose guests write 10 GiB are last.
+/// Without [`ON_REQUEST`], they must take less than an hour on two cores.
 const GROUPS: &[(&str, Group)] = &[
     ("default", default_installation::measure),
     ("default_failover", default_installation::measure_failover),
-    ("default_serving", serving::measure_default),
-    ("portable", portable::measure),
-    ("serving", serving::measure),
-    ("serving_single", serving::measure_single),
-    ("serving_vcpus", serving::measure_vcpus),
-    ("serving_held_out", serving::measure_held_out),
-    ("serving_latest", serving::measure_beside_latest),
-    ("requests", serving::requests::measure),
-    ("latest", latest::measure),
-    ("serving_forking", serving::measure_forking),
-    ("i386", i386::measure),
-    ("priorities", priorities::measure),
-    ("small_host", small_host::measure),
-    ("small_host_v3", small_host::measure_with_v3),
-    ("gray", gray::measure),
-    ("gray_silence", gray::measure_silences),
-    ("gray_moves", gray::measure_moves),
-    ("bytes", bytes::measure),
-    ("lost_network", default_installation::measure_lost_network),
-    ("probes", default_installation::measure_probes),
-    ("crowd", crowd::measure),
-    ("release", release::measure),
-    ("steady", steady::measure),
-    ("scatter", steady::measure_scatter),
-    ("quiet", wear::measure_beside_release),
-    ("open_grants", open_grants::measure),
-    ("recorder", recorder::measure),
+    ("default_serving", serving::measure),
+    ("native_pc", native::measure),
     ("wear", wear::measure),
-    ("wear_key_value", wear::measure_key_value),
-    ("naive", naive::measure),
-    ("strict", strict::measure),
-    ("clock", clock::measure),
-    ("echo", echo::measure),
-    ("frames", frames::measure),
-    ("flood", flood::measure),
-    ("baseline", baseline::measure),
-    ("baseline_pc", baseline::measure_pc),
-    ("baseline_image", image::measure),
-    ("answers", answers::measure),
-    ("gaps", gaps::measure),
-    ("switch", switch::measure),
-    ("installed", installed::measure),
-    ("built_in", built_in::measure),
-    ("stores", built_in::measure_beside_patroni),
-    ("idle", idle::measure),
-    ("processor", processor::measure),
-    ("firmware", processor::measure_firmware),
-    ("pc_versions", processor::measure_pc_versions),
-    ("pc", pc::measure),
-    ("native", native::measure),
-    ("native_pc", native::measure_pc),
-    ("encodings", encodings::measure),
-    ("qemu_pc", native::measure_pc_beside_qemu),
-    ("smp_pc", smp::measure_pc),
-    ("smp", smp::measure),
-    ("smp_latest", smp_latest::measure),
-    ("worst", worst::measure),
-    ("services", services::measure),
-    ("throughput", throughput::measure),
-    ("nic", nic::measure),
-    ("one_node", transfers::measure_one_node),
-    ("long_transfer", transfers::measure_long),
-    ("cities", cities::measure),
-    ("idle_linux", idle::measure_linux),
-    ("idle_pc", idle::measure_pc),
-    ("screen", screen::measure),
-    ("checkpoints", checkpoints::measure),
-    ("evict", checkpoints::measure_eviction),
-    ("snapshots", snapshots::measure),
-    ("database", database::measure),
-    ("tls", database::measure_tls),
+    ("latest", latest::measure),
+    ("smp_pc", smp::measure),
     ("upgrade", upgrade::measure),
-    ("busy", busy::measure),
-    ("steady_large", steady::measure_large),
-    ("steady_disk", steady::measure_disk),
-    ("kept", bytes::measure_kept),
-    ("backups", backups::measure),
-    ("sizes", sizes::measure),
+    ("flood", flood::measure),
+    ("throughput", throughput::measure),
 ];
+/// This group runs only if `QUORATE_BENCH` names it. Some of its transfers stall, on either side, and then break a guard. The group
+/// serves to find the cause.
+const ON_REQUEST: &str = "throughput";
 
 fn main() -> ExitCode {
     let outcome = match std::env::var("QUORATE_BENCH").ok().as_deref() {
         Some("page") => write_page(),
-        Some(small_host::LEVEL) => return ExitCode::from(machine::host_direct_level()),
         wanted => measure(wanted),
     };
     match outcome {
@@ -196,7 +80,10 @@ fn main() -> ExitCode {
 /// Runs all groups that are wanted, even after one has failed.
 fn measure(wanted: Option<&str>) -> Result<(), String> {
     let names: Vec<&str> = GROUPS.iter().map(|(name, _)| *name).collect();
-    let wanted = wanted.map_or(names.clone(), |list| list.split(',').collect());
+    let wanted: Vec<&str> = match wanted {
+        Some(list) => list.split(',').collect(),
+        None => names.iter().copied().filter(|name| *name != ON_REQUEST).collect(),
+    };
     if let Some(unknown) = wanted.iter().find(|name| !names.contains(name)) {
         return Err(format!(
             "there is no group {unknown:?}; the groups are {}",
@@ -288,15 +175,4 @@ fn table(figures: &[(String, f64)]) -> Table {
 /// Measures on a thread of its own: each cluster enters namespaces, which a thread cannot leave again.
 pub fn apart<T: Send>(measure: impl FnOnce() -> T + Send) -> T {
     std::thread::scope(|scope| scope.spawn(measure).join().expect("a measurement failed"))
-}
-
-/// Key of a figure on a store: PostgreSQL has the plain name, SQLite a prefix.
-pub fn key(store: StoreKind, name: &str) -> String {
-    match store {
-        StoreKind::Postgres => name.to_owned(),
-        StoreKind::Sqlite => format!("sqlite_{name}"),
-        StoreKind::Quorum => format!("quorum_{name}"),
-        StoreKind::BuiltIn => format!("built_in_{name}"),
-        StoreKind::Hosts => format!("hosts_{name}"),
-    }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use harness::flood::{forged_syns, station};
-use harness::lab::{Lab, Setup, guest};
+use harness::lab::{Lab, guest};
 use quorate_demo::client::{Conversation, Pace};
 use quorate_demo::topology::{TAP, node};
 
@@ -16,11 +16,11 @@ const BEGINS_S: u32 = 4;
 const ROUNDS: usize = 3;
 
 pub fn measure(figures: &mut Figures) {
-    figures.medians("flood", ROUNDS, |round| on(&setups::firmware(), round));
+    figures.medians("flood", ROUNDS, round);
 }
 
-pub fn on(setup: &Setup, figures: &mut Figures) {
-    let lab = Lab::start(setup).expect("the benchmarks need root and PostgreSQL");
+fn round(figures: &mut Figures) {
+    let lab = Lab::start(&setups::firmware()).expect("the benchmarks need root and PostgreSQL");
     let entry = lab.cluster.router.route().node.expect("a route");
     let station = station(&node(entry), TAP, &guest(0).ip().to_string()).expect("a neighbour");
     let inputs = || lab.cluster.status(entry).expect("it answers").inputs;

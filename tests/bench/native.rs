@@ -1,17 +1,15 @@
-//! What the guest's work costs beside the same work on this host or on QEMU: processor seconds of ordinary programs, of the same
+//! What the guest's work costs beside the same work on this host: processor seconds of ordinary programs, of the same
 //! Debian on both sides, started by the same command line.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use harness::lab::guests::{built_with, debian_on};
-use quorate_demo::debian::Boot;
 
-use crate::qemu::{PC_V3, Qemu};
+use crate::default_installation::BOARD;
 use crate::shell::Shell;
 use crate::{Figures, median};
 
-const PC: &str = "pc-x86-64";
 /// Each of them is long enough for bash, which counts milliseconds.
 const WORKS: [(&str, &str); 16] = [
     ("loop", "i=0; while [ $i -lt 80000 ]; do i=$((i+1)); done"),
@@ -81,12 +79,10 @@ const VARIETY: [(&str, &str); 12] = [
 ];
 /// Nobody profiles these, or tunes the engine for them. So they show what other programs can expect.
 const HELD_OUT: [&str; 4] = ["pypy", "redis", "pari", "lame"];
-/// Each runs the work in the guest, and then on its peer.
+/// Each runs the work in the guest, and then on the host.
 const ROUNDS: usize = 5;
-/// QEMU takes minutes for each.
-const QEMU_ROUNDS: usize = 3;
 
-/// What a work takes in the guest, relative to its peer.
+/// What a work takes in the guest, relative to the host.
 #[derive(Clone, Copy)]
 struct Ratio {
     name: &'static str,
@@ -106,15 +102,15 @@ pub struct Programs {
 
 impl Programs {
     pub fn of_pc() -> [Programs; 3] {
-        [Programs::workbench("amd64"), Programs::servers(), Programs::variety()]
+        [Programs::workbench(), Programs::servers(), Programs::variety()]
     }
 
-    fn workbench(architecture: &str) -> Programs {
+    fn workbench() -> Programs {
         let archive = |architecture| built_with("tests/guests/debian/workbench", &[architecture]);
         let own = archive(if cfg!(target_arch = "x86_64") { "amd64" } else { "arm64" });
         Programs {
             works: &WORKS,
-            disk: archive(architecture),
+            disk: archive("amd64"),
             in_guest: format!("tar -xf /dev/vdb && {PREPARE} && sync"),
             on_host: format!("tar -xf {own:?} && {PREPARE}"),
         }
@@ -143,14 +139,16 @@ impl Programs {
         }
     }
 
-    /// For each work, the guest's processor seconds over those of `peer`.
-    fn ratios(&self, board: &str, rounds: usize, mut peer: impl FnMut(&str) -> f64) -> Vec<Ratio> {
-        let mut guest = Shell::log_in(debian_on(board).solo(&self.disk, 1).expect("the guest boots"));
+    /// For each work, the guest's processor seconds over those of the host.
+    fn over_host(&self) -> Vec<Ratio> {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        native(directory.path(), &self.on_host);
+        let mut guest = Shell::log_in(debian_on(BOARD).solo(&self.disk, 1).expect("the guest boots"));
         guest.run(&self.in_guest);
         let ratio = |&(name, command): &(&'static str, &str)| {
-            let rounds: Vec<[f64; 2]> = (0..rounds).map(|_| [guest.run(command), peer(command)]).collect();
-            println!("  {name}, seconds in the guest and on its peer: {rounds:.3?}");
-            let ratios: Vec<f64> = rounds.iter().map(|[ours, peer]| ours / peer).collect();
+            let rounds = [(); ROUNDS].map(|()| [guest.run(command), native(directory.path(), command)]);
+            println!("  {name}, seconds in the guest and on the host: {rounds:.3?}");
+            let ratios: Vec<f64> = rounds.iter().map(|[guest, host]| guest / host).collect();
             Ratio {
                 name,
                 first: ratios[0],
@@ -159,32 +157,11 @@ impl Programs {
         };
         self.works.iter().map(ratio).collect()
     }
-
-    fn over_host(&self, board: &str) -> Vec<Ratio> {
-        let directory = tempfile::tempdir().expect("a temporary directory");
-        native(directory.path(), &self.on_host);
-        self.ratios(board, ROUNDS, |command| native(directory.path(), command))
-    }
-
-    fn over_qemu(&self) -> Vec<Ratio> {
-        let mut qemu = Qemu::alone(PC_V3, &debian_on(PC).parts(Boot::Services), &self.disk);
-        qemu.run(&self.in_guest);
-        self.ratios(PC, QEMU_ROUNDS, |command| qemu.run(command))
-    }
 }
 
 pub fn measure(figures: &mut Figures) {
-    record(
-        figures,
-        "native",
-        ROUNDS,
-        &Programs::workbench("arm64").over_host("virt-arm64"),
-    );
-}
-
-pub fn measure_pc(figures: &mut Figures) {
-    let ratios = Programs::of_pc().map(|programs| programs.over_host(PC)).concat();
-    record(figures, "native_pc", ROUNDS, &ratios);
+    let ratios = Programs::of_pc().map(|programs| programs.over_host()).concat();
+    record(figures, &ratios);
     let first_eighteen = &ratios[..WORKS.len() + SERVERS.len()];
     figures.add(
         "native_pc_ratio_first_eighteen",
@@ -194,24 +171,19 @@ pub fn measure_pc(figures: &mut Figures) {
     figures.add("native_pc_ratio_held_out", geometric_mean(held_out.map(|it| it.median)));
 }
 
-pub fn measure_pc_beside_qemu(figures: &mut Figures) {
-    let ratios = [Programs::workbench("amd64"), Programs::servers()].map(|programs| programs.over_qemu());
-    record(figures, "qemu_pc", QEMU_ROUNDS, &ratios.concat());
-}
-
-fn record(figures: &mut Figures, group: &str, rounds: usize, ratios: &[Ratio]) {
-    figures.add(&format!("rounds_{group}"), rounds as f64);
+fn record(figures: &mut Figures, ratios: &[Ratio]) {
+    figures.add("rounds_native_pc", ROUNDS as f64);
     for (kind, of) in [
         ("ratio", (|it| it.median) as fn(&Ratio) -> f64),
         ("first", |it| it.first),
     ] {
         for ratio in ratios {
-            figures.add(&format!("{group}_{kind}_{}", ratio.name), of(ratio));
+            figures.add(&format!("native_pc_{kind}_{}", ratio.name), of(ratio));
         }
         let values = || ratios.iter().map(of);
-        figures.add(&format!("{group}_{kind}_geomean"), geometric_mean(values()));
-        figures.add(&format!("{group}_{kind}_min"), values().fold(f64::MAX, f64::min));
-        figures.add(&format!("{group}_{kind}_max"), values().fold(0.0, f64::max));
+        figures.add(&format!("native_pc_{kind}_geomean"), geometric_mean(values()));
+        figures.add(&format!("native_pc_{kind}_min"), values().fold(f64::MAX, f64::min));
+        figures.add(&format!("native_pc_{kind}_max"), values().fold(0.0, f64::max));
     }
 }
 

@@ -9,7 +9,6 @@
 //! | a line `@on STORE; BOARD` | nothing; the rows below it, up to the next group, were measured with these |
 //! | a line `= KEY; UNIT; NAME` | a row with the figure's name, store, board, value, goal and guard |
 //! | a line `@method TEXT` | a paragraph with the text, the group's name and its noise |
-//! | a line `@guards NAME...` | the names of groups that have no rows, and whose guards need their published values |
 //! | a line `@hardware` | the versions and the hosts with which the groups ran |
 //! | `{KEY}` in a text or a name | the value of this key, such as a number of rounds |
 //! | `{KEY_lowest}` and `{KEY_highest}` in the summary | the extremes of the rounds whose median is `KEY` |
@@ -66,7 +65,6 @@ pub fn render(catalogue: &str, results: &Results) -> Result<String, String> {
         page += &match (row, line.strip_prefix("@method ")) {
             (Some(row), _) => lookup.row(row),
             (_, Some(text)) => lookup.method(text),
-            _ if line.starts_with("@guards ") => format!("`{}`.", Vec::from_iter(groups(line)).join("`, `")),
             _ if line == "@hardware" => hardware(catalogue, results),
             _ => lookup.fill(line),
         };
@@ -95,11 +93,6 @@ pub fn is_in_summary(key: &str) -> bool {
 
 /// The groups that the catalogue names.
 pub fn groups(catalogue: &str) -> impl Iterator<Item = &str> {
-    let guarded = catalogue.lines().filter_map(|line| line.strip_prefix("@guards "));
-    groups_with_rows(catalogue).chain(guarded.flat_map(str::split_whitespace))
-}
-
-fn groups_with_rows(catalogue: &str) -> impl Iterator<Item = &str> {
     catalogue.lines().filter_map(|line| line.strip_prefix("@group "))
 }
 
@@ -166,7 +159,7 @@ impl Lookup<'_> {
 /// One line if all groups ran on one host, and otherwise a line for each host.
 fn hardware(catalogue: &str, results: &Results) -> String {
     let mut hosts = BTreeMap::<&str, Vec<&str>>::new();
-    for group in groups_with_rows(catalogue) {
+    for group in groups(catalogue) {
         hosts
             .entry(results.hardware(group).unwrap_or("not recorded"))
             .or_default()

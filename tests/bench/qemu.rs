@@ -1,15 +1,10 @@
 //! A guest on plain QEMU: what is compared with.
 
-use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
 
 use harness::terminal::Terminal;
 use quorate_demo::debian::{First, Parts};
 use quorate_demo::topology::{TAP, node, spawn};
-
-use crate::noise::process_s;
-use crate::shell::{ENDED, script};
 
 /// What QEMU has for one of our boards: the same processor, interrupt controller and kinds of devices.
 #[derive(Debug, Clone, Copy)]
@@ -18,13 +13,6 @@ pub struct Model {
     machine: &'static [&'static str],
     /// How its virtio devices' names end.
     bus: &'static str,
-    cpus: u8,
-}
-
-impl Model {
-    pub fn with_cpus(self, cpus: u8) -> Model {
-        Model { cpus, ..self }
-    }
 }
 
 /// For `virt-arm64`.
@@ -39,30 +27,18 @@ pub const ARM64: Model = Model {
         "virtio-mmio.force-legacy=false",
     ],
     bus: "device",
-    cpus: 1,
 };
-/// For `pc-x86-64`.
-pub const PC: Model = Model {
-    program: "qemu-system-x86_64",
-    machine: &["-M", "pc", "-cpu", "qemu64,+ssse3,+sse4.1,+sse4.2,+popcnt"],
-    bus: "pci",
-    cpus: 1,
-};
-/// The same with `cpu = "x86-64-v3"`. Without XSAVEOPT, Linux does not boot on QEMU 7.2.
+/// For `pc-x86-64` with `cpu = "x86-64-v3"`. Without XSAVEOPT, Linux does not boot on QEMU 7.2.
 pub const PC_V3: Model = Model {
+    program: "qemu-system-x86_64",
     machine: &[
         "-M",
         "pc",
         "-cpu",
         "qemu64,+ssse3,+sse4.1,+sse4.2,+popcnt,+xsave,+xsaveopt,+avx,+avx2,+fma,+f16c,+bmi1,+bmi2,+abm,+movbe,+aes,+pclmulqdq",
     ],
-    ..PC
+    bus: "pci",
 };
-const TIMEOUT: Duration = Duration::from_secs(600);
-
-fn tap() -> String {
-    format!("tap,ifname={TAP},script=no,downscript=no")
-}
 
 /// A running QEMU; killed when dropped.
 pub struct Qemu {
@@ -72,48 +48,23 @@ pub struct Qemu {
 }
 
 impl Qemu {
-    /// Switch the guest on in node `index`'s namespace, with that node's TAP. What it writes to its disk is forgotten.
-    pub fn start(model: Model, parts: &Parts, index: usize, icount: bool) -> Qemu {
-        let mut command = Qemu::command(model, parts, &tap(), None);
-        if icount {
-            command.args(["-icount", "shift=auto"]);
-        }
-        Qemu::of(spawn(&node(index), &mut command).expect("QEMU can be started"))
+    /// Switches the guest on in the first node's namespace, with that node's TAP. What the guest writes to its disk is forgotten.
+    pub fn start(model: Model, parts: &Parts) -> Qemu {
+        let mut process = spawn(&node(0), &mut Qemu::command(model, parts)).expect("QEMU can be started");
+        let (input, output) = (process.stdin.take(), process.stdout.take());
+        let terminal = Terminal::new(input.expect("it is piped"), output.expect("it is piped"));
+        Qemu { process, terminal }
     }
 
-    /// The same on the first node, with a second disk.
-    pub fn with_disk(model: Model, parts: &Parts, disk: &Path) -> Qemu {
-        Qemu::of(spawn(&node(0), &mut Qemu::command(model, parts, &tap(), Some(disk))).expect("QEMU can be started"))
-    }
-
-    /// Debian with a second disk and root's shell. Its network is QEMU's DHCP server, and nothing else.
-    pub fn alone(model: Model, parts: &Parts, second_disk: &Path) -> Qemu {
-        let process = Qemu::command(model, parts, "user,restrict=on", Some(second_disk)).spawn();
-        let mut qemu = Qemu::of(process.expect("QEMU can be started"));
-        qemu.terminal.wait_for("login:", TIMEOUT);
-        qemu.terminal.log_in();
-        qemu
-    }
-
-    /// QEMU's processor seconds while that shell runs `command`.
-    pub fn run(&mut self, command: &str) -> f64 {
-        let pid = self.pid();
-        let seconds = || process_s(pid).expect("QEMU runs");
-        let before = seconds();
-        self.terminal.type_in(&(script(command) + "\r"));
-        self.terminal.wait_for(ENDED, TIMEOUT);
-        seconds() - before
-    }
-
-    fn command(model: Model, parts: &Parts, network: &str, second_disk: Option<&Path>) -> Command {
+    fn command(model: Model, parts: &Parts) -> Command {
         let device =
             |kind: &str, options: &str| ["-device".to_owned(), format!("virtio-{kind}-{}{options}", model.bus)];
         let mut command = Command::new(model.program);
         command
             .args(model.machine)
             .args(["-display", "none", "-monitor", "none", "-serial", "stdio"])
-            .args(["-m", &parts.ram_mb.to_string(), "-smp", &model.cpus.to_string()])
-            .args(["-netdev", &format!("{network},id=net")])
+            .args(["-m", &parts.ram_mb.to_string(), "-smp", "1"])
+            .args(["-netdev", &format!("tap,ifname={TAP},script=no,downscript=no,id=net")])
             .args(device("net", ",netdev=net"))
             .args(device("rng", ""));
         match &parts.first {
@@ -127,25 +78,12 @@ impl Qemu {
                 command.args(["-append", command_line])
             }
         };
-        for (number, disk) in parts.disk.as_deref().into_iter().chain(second_disk).enumerate() {
-            let drive = format!("file={},format=raw,if=none,id=disk{number},snapshot=on", disk.display());
-            command
-                .args(["-drive", &drive])
-                .args(device("blk", &format!(",drive=disk{number}")));
+        if let Some(disk) = &parts.disk {
+            let drive = format!("file={},format=raw,if=none,id=disk,snapshot=on", disk.display());
+            command.args(["-drive", &drive]).args(device("blk", ",drive=disk"));
         }
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
         command
-    }
-
-    fn of(mut process: Child) -> Qemu {
-        let (input, output) = (process.stdin.take(), process.stdout.take());
-        let terminal = Terminal::new(input.expect("it is piped"), output.expect("it is piped"));
-        Qemu { process, terminal }
-    }
-
-    /// Its process.
-    pub fn pid(&self) -> u32 {
-        self.process.id()
     }
 }
 

@@ -2,17 +2,12 @@
 
 use harness::lab::{GuestKind, Setup, StoreKind};
 
-/// Three nodes with the example firmware.
-pub fn firmware_on(store: StoreKind) -> Setup {
+/// Three nodes with the example firmware, on PostgreSQL.
+pub fn firmware() -> Setup {
     Setup {
         direct: true,
-        ..Setup::on(store)
+        ..Setup::on(StoreKind::Postgres)
     }
-}
-
-/// The same on PostgreSQL.
-pub fn firmware() -> Setup {
-    firmware_on(StoreKind::Postgres)
 }
 
 /// Three nodes with Debian, on PostgreSQL.
@@ -20,13 +15,5 @@ pub fn debian() -> Setup {
     Setup {
         guest: GuestKind::Debian,
         ..firmware()
-    }
-}
-
-/// The firmware in cities that are so many milliseconds apart.
-pub fn cities(ms: u64) -> Setup {
-    Setup {
-        direct: true,
-        ..Setup::apart(ms)
     }
 }

@@ -6,7 +6,7 @@ use crate::noise::process_s;
 
 /// Ten minutes of the guest's time.
 const STEPS_MAX: usize = 60_000;
-pub const ENDED: &str = "status=0\r\n";
+const ENDED: &str = "status=0\r\n";
 
 pub struct Shell {
     pub machine: Solo,
@@ -48,16 +48,6 @@ impl Shell {
         self.type_in("");
     }
 
-    /// Runs `command`, and returns the host's time between two `lines` that it prints.
-    pub fn time_between(&mut self, command: &str, lines: [&str; 2]) -> std::time::Duration {
-        self.type_in(command);
-        let [first, second] = lines.map(|line| {
-            while !self.step_until(line) {}
-            std::time::Instant::now()
-        });
-        second - first
-    }
-
     /// Runs one step; whether the command has ended.
     pub fn step(&mut self) -> bool {
         self.step_until(ENDED)
@@ -84,6 +74,6 @@ impl Shell {
 }
 
 /// A shell that nobody types at, as on this host. The echo of what is typed must not be taken for the end.
-pub fn script(command: &str) -> String {
+fn script(command: &str) -> String {
     format!("bash <<'END' >/dev/null 2>&1; echo status=$?\r{command}\rEND")
 }

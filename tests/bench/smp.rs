@@ -1,4 +1,4 @@
-//! How much sooner a guest with two processors has done its work than a guest with one. Each runs alone on this host, without a log.
+//! How much sooner a PC with two processors has done its work than a PC with one. Each runs alone on this host, without a log.
 //!
 //! On a shared host a core has less than half its speed for seconds at a time. A work that uses one core is therefore run by both
 //! guests in alternation, so that they meet the same host. That does not help a work that uses two: a phase waits for the slower core.
@@ -8,15 +8,16 @@ use std::time::{Duration, Instant};
 
 use harness::lab::guests::{built_with, debian_on};
 
+use crate::default_installation::BOARD;
 use crate::native::PREPARE;
 use crate::shell::Shell;
 use crate::{Figures, median};
 
-pub struct Work {
-    pub name: &'static str,
+struct Work {
+    name: &'static str,
     command: &'static str,
     /// How many of them run side by side.
-    pub count: usize,
+    count: usize,
     /// About what a host executes of it in 10 ms. A node grants that, so the guest has as many timer interrupts as on a node.
     step_ticks: u64,
     /// Whether the processors run it in phases, not in turns.
@@ -25,14 +26,14 @@ pub struct Work {
 
 impl Work {
     /// The shell command that runs `count` of them.
-    pub fn side_by_side(&self, count: usize) -> String {
+    fn side_by_side(&self, count: usize) -> String {
         let jobs = format!("({}) & all+=\" $!\"; ", self.command).repeat(count);
         jobs + "for job in $all; do wait $job || exit; done"
     }
 }
 
 /// Each takes a second or so.
-pub const WORKS: [Work; 4] = [
+const WORKS: [Work; 4] = [
     Work {
         name: "sha256",
         command: "quorate-bench sha256 64",
@@ -62,60 +63,35 @@ pub const WORKS: [Work; 4] = [
         is_parallel: false,
     },
 ];
-pub const SERVER: &str =
+const SERVER: &str =
     "LD_LIBRARY_PATH=. ./slapd -d 0 -f slapd.conf -h ldapi://socket & until [ -S socket ]; do sleep 1; done";
 const ROUNDS: usize = 15;
 /// A guest runs so long before the other one does. Refilling the host's caches takes a small part of it.
 const SLICE: Duration = Duration::from_millis(50);
 
-const ARM64: (&str, &str) = ("virt-arm64", "arm64");
-const PC: (&str, &str) = ("pc-x86-64", "amd64");
-
-/// The PC's own gain.
-pub fn measure_pc(figures: &mut Figures) {
-    measure_first(figures, "smp_pc", [PC]);
-}
-
-/// arm64's gain, and the PC's relative to that.
 pub fn measure(figures: &mut Figures) {
-    for (work, rounds) in WORKS.iter().zip(measure_first(figures, "smp", [ARM64, PC])) {
-        let paired = rounds.iter().map(|[arm64, pc]| (pc[0] / pc[1]) / (arm64[0] / arm64[1]));
-        figures.add(&format!("smp_pc_over_arm64_{}", work.name), median(paired.collect()));
+    let mut guests = [1, 2, 1].map(prepared);
+    figures.add("rounds_smp_pc", ROUNDS as f64);
+    for work in &WORKS {
+        for guest in &mut guests {
+            guest.machine.set_pace(work.step_ticks);
+        }
+        let (name, rounds) = (work.name, [(); ROUNDS].map(|()| round(work, &mut guests)));
+        println!("  {name}, seconds with one processor, with two, and with two guests: {rounds:.2?}");
+        let ratio = |side: usize, other: usize| median(rounds.iter().map(|it| it[side] / it[other]).collect());
+        if work.is_parallel {
+            figures.add(&format!("smp_pc_speedup_{name}_median"), ratio(0, 1));
+            figures.add(&format!("smp_pc_twins_{name}_median"), ratio(0, 2));
+            figures.add(&format!("smp_pc_over_twins_{name}"), ratio(2, 1));
+        } else {
+            figures.add(&format!("smp_pc_speedup_{name}"), ratio(0, 1));
+        }
     }
 }
 
-/// Runs each round on all `boards` in turn, and adds the gains of the first one. Returns the rounds of each work.
-fn measure_first<const N: usize>(
-    figures: &mut Figures,
-    group: &str,
-    boards: [(&str, &str); N],
-) -> [[[Vec<f64>; N]; ROUNDS]; 4] {
-    let mut boards = boards.map(|(board, architecture)| [1, 2, 1].map(|cpus| prepared(board, architecture, cpus)));
-    figures.add(&format!("rounds_{group}"), ROUNDS as f64);
-    WORKS.each_ref().map(|work| {
-        boards
-            .as_flattened_mut()
-            .iter_mut()
-            .for_each(|guest| guest.machine.set_pace(work.step_ticks));
-        let rounds = [(); ROUNDS].map(|()| boards.each_mut().map(|guests| round(work, guests)));
-        let name = work.name;
-        println!("  {name}, seconds with one processor, with two, and with two guests, on each board: {rounds:.2?}");
-        let gain = |side: usize| median(rounds.iter().map(|it| it[0][0] / it[0][side]).collect());
-        if work.is_parallel {
-            figures.add(&format!("{group}_speedup_{name}_median"), gain(1));
-            figures.add(&format!("{group}_twins_{name}_median"), gain(2));
-            let over_twins = rounds.iter().map(|it| it[0][2] / it[0][1]);
-            figures.add(&format!("{group}_over_twins_{name}"), median(over_twins.collect()));
-        } else {
-            figures.add(&format!("{group}_speedup_{name}"), gain(1));
-        }
-        rounds
-    })
-}
-
-fn prepared(board: &str, architecture: &str, cpus: u8) -> Shell {
-    let workbench = built_with("tests/guests/debian/workbench", &[architecture]);
-    let mut guest = Shell::log_in(debian_on(board).solo(&workbench, cpus).expect("the guest boots"));
+fn prepared(cpus: u8) -> Shell {
+    let workbench = built_with("tests/guests/debian/workbench", &["amd64"]);
+    let mut guest = Shell::log_in(debian_on(BOARD).solo(&workbench, cpus).expect("the guest boots"));
     guest.run(&format!("tar -xf /dev/vdb && {PREPARE} && sync"));
     guest.run(SERVER);
     guest

@@ -7,7 +7,6 @@ use std::path::PathBuf;
 use harness::lab::Lab;
 
 use crate::noise::{process_times, times_if_running};
-use crate::sizes::peak_mb_of;
 
 /// The threads that run the guest's vCPUs.
 const EXECUTORS: [&str; 2] = ["executor\n", "processor\n"];
@@ -49,7 +48,7 @@ fn processes(lab: &Lab, host: usize) -> impl Iterator<Item = u32> {
         .flat_map(with_children)
 }
 
-pub fn written_bytes(pid: u32) -> f64 {
+fn written_bytes(pid: u32) -> f64 {
     let io = fs::read_to_string(format!("/proc/{pid}/io")).unwrap();
     io.lines()
         .find_map(|line| line.strip_prefix("write_bytes: "))
@@ -60,18 +59,9 @@ pub fn written_bytes(pid: u32) -> f64 {
 
 impl Spent {
     pub fn by(lab: &Lab) -> Spent {
-        Spent::with(lab, &[])
-    }
-
-    /// The hosts have these `further` processes.
-    pub fn with(lab: &Lab, further: &[u32]) -> Spent {
         let (mut spent, hosts) = (Spent::default(), lab.cluster.running());
         let seconds = |id: &str| process_times(id)[..2].iter().sum::<f64>() / hosts.len() as f64;
-        for pid in hosts
-            .iter()
-            .flat_map(|host| processes(lab, *host))
-            .chain(further.iter().copied())
-        {
+        for pid in hosts.iter().flat_map(|host| processes(lab, *host)) {
             spent.all_s += seconds(&pid.to_string());
             let runs_guest =
                 |it: &PathBuf| fs::read_to_string(it.join("comm")).is_ok_and(|name| EXECUTORS.contains(&&*name));
@@ -111,10 +101,6 @@ impl Spent {
             }
         }
     }
-
-    pub fn outside_over_executor(&self) -> f64 {
-        (self.all_s - self.executor_s) / self.executor_s
-    }
 }
 
 impl Sub for Spent {
@@ -131,43 +117,4 @@ impl Sub for Spent {
             etcd_bytes: self.etcd_bytes - before.etcd_bytes,
         }
     }
-}
-
-/// The space of the fullest host's `state_dir`.
-pub fn kept_bytes(lab: &Lab) -> f64 {
-    let of = |host: usize| {
-        // It fails if a file goes meanwhile, and still has the sum.
-        let mut du = std::process::Command::new("du");
-        let said = du
-            .arg("-sB1")
-            .arg(lab.cluster.node_directory(host))
-            .output()
-            .unwrap()
-            .stdout;
-        String::from_utf8_lossy(&said)
-            .split_whitespace()
-            .next()
-            .unwrap()
-            .parse::<f64>()
-            .unwrap()
-    };
-    lab.cluster.running().into_iter().map(of).fold(0.0, f64::max)
-}
-
-/// The most memory that the processes of one host have had.
-pub fn peak_mb(lab: &Lab) -> f64 {
-    let of = |host: usize| processes(lab, host).filter_map(peak_mb_of).sum();
-    lab.cluster.running().into_iter().map(of).fold(0.0, f64::max)
-}
-
-/// The mean processor time of the nodes alone.
-pub fn nodes_s(lab: &Lab) -> f64 {
-    let pids: Vec<u32> = (0..3).filter_map(|host| lab.cluster.pid(host)).collect();
-    let seconds = |pid: u32| process_times(&pid.to_string())[..2].iter().sum::<f64>();
-    pids.iter()
-        .copied()
-        .flat_map(harness::executor::with)
-        .map(seconds)
-        .sum::<f64>()
-        / pids.len() as f64
 }

@@ -4,7 +4,7 @@
 //! In the guest, `dd` is given the socket: netcat moves a kilobyte a system call and would measure itself.
 
 use std::io::{Read, Seek, Write};
-use std::net::{IpAddr, Ipv4Addr, Shutdown, SocketAddr, TcpStream};
+use std::net::{IpAddr, Ipv4Addr, Shutdown, SocketAddr};
 use std::time::{Duration, Instant};
 
 use harness::lab::{Lab, Setup, StoreKind, debian, python};
@@ -15,10 +15,10 @@ use quorate_demo::topology::EXTERNAL;
 use quorate_demo::transactions::{Client, MAIL};
 use rand::Rng;
 
-use crate::over_release::Program;
+use crate::over_release::{Program, latest_program};
 use crate::services::{GUEST, beside_qemu};
 use crate::turns::{Turn, in_turns};
-use crate::{Figures, apart, latest, median, setups};
+use crate::{Figures, apart, median, setups};
 
 /// Bytes of a transfer, and in MB.
 pub const BYTES: usize = 64_000_000;
@@ -31,7 +31,7 @@ const TRANSFERS: u16 = 5;
 /// Ports of the guest's sinks, sources and echo.
 pub const SINKS: u16 = 5001;
 pub const SOURCES: u16 = 5101;
-pub const ECHO: u16 = 5201;
+const ECHO: u16 = 5201;
 /// Only for counting what the log takes: checkpoints would trim its rows, and add their own bytes. No speed is measured with it.
 const NO_CHECKPOINTS: &str = "\n[checkpoint]\nevery_s = 0\n";
 /// Over and above a frame's payload: Ethernet, IPv4 and TCP headers (with timestamps).
@@ -95,7 +95,10 @@ pub fn measure(figures: &mut Figures) {
 fn round(figures: &mut Figures) {
     let (qemu_beside, qemu) = apart(|| beside_qemu(|| (beside_bulk(GUEST), transfers(GUEST, |_| ()))));
     let three_nodes = |program: Program, turn: &Turn| {
-        let lab = start(&setups::debian().with_release(program));
+        let lab = start(&Setup {
+            program,
+            ..setups::debian()
+        });
         // The way through a follower is longer, and the sides must not differ in their ways.
         let enter_at_next_node = |number: u16| {
             turn.pass();
@@ -106,7 +109,7 @@ fn round(figures: &mut Figures) {
         lab.assert_digests_equal();
         measured
     };
-    let of_release = |turn: &Turn| three_nodes(Some(latest::program()), turn);
+    let of_release = |turn: &Turn| three_nodes(Some(latest_program()), turn);
     let [(beside, nodes), (_, released)] = in_turns([&|turn| three_nodes(None, turn), &of_release]);
     for (way, own, released, qemu) in [
         ("in", nodes.into, released.into, qemu.into),
@@ -125,7 +128,7 @@ fn round(figures: &mut Figures) {
     figures.add("echo_beside_bulk_p99_over_qemu", beside.p99_ms / qemu_beside.p99_ms);
 }
 
-pub fn start(setup: &Setup) -> Lab {
+fn start(setup: &Setup) -> Lab {
     Lab::start(setup).expect("the benchmarks need root and PostgreSQL")
 }
 
@@ -197,11 +200,7 @@ pub fn listen(guest: Ipv4Addr, sinks: u16, sources: u16) {
 
 /// Sends `bytes` and waits until the guest has read them: it closes the connection then.
 pub fn push(to: SocketAddr, congestion: &str, bytes: usize) -> Duration {
-    push_into(connect(to).expect("the guest listens"), congestion, bytes)
-}
-
-/// The same on a connection that is open.
-pub fn push_into(mut stream: TcpStream, congestion: &str, bytes: usize) -> Duration {
+    let mut stream = connect(to).expect("the guest listens");
     let mut chunk = vec![0; 1 << 18];
     rand::rng().fill_bytes(&mut chunk); // PostgreSQL compresses what it can
     let socket = socket2::SockRef::from(&stream);

@@ -2,8 +2,6 @@
 
 use std::sync::mpsc::{Receiver, Sender, channel};
 
-use crate::median;
-
 /// The right to use the host.
 pub struct Turn {
     before: Receiver<()>,
@@ -44,10 +42,4 @@ pub fn in_turns<T: Send, const N: usize>(sides: [Side<'_, T>; N]) -> [T; N] {
         });
         threads.map(|thread| thread.join().expect("a measurement failed"))
     })
-}
-
-/// Divides what one side has measured in each round by what the other side has, and returns the median.
-pub fn median_ratio(own: &[f64], other: &[f64]) -> f64 {
-    assert_eq!(own.len(), other.len(), "both sides measure each round");
-    median(own.iter().zip(other).map(|(own, other)| own / other).collect())
 }

@@ -22,7 +22,8 @@ pub fn measure(figures: &mut Figures) {
 fn side(figures: &mut Figures, program: Program) {
     let setup = Setup {
         version: Some("1.0"),
-        ..setups::debian().with_release(program)
+        program,
+        ..setups::debian()
     };
     let lab = Lab::start(&setup).expect("the benchmarks need root and PostgreSQL");
     lab.install("2.0");
@@ -79,7 +80,7 @@ fn cutover_with_differences(lab: &Lab) -> (Instant, Instant) {
         .wait_for("the differences", TIMEOUT, all_differ)
         .expect("votes show them");
     let began = Instant::now();
-    lab.prints(0, &["upgrade", "2.0", "--may-differ"]);
+    lab.prints(0, &["upgrade", "2.0", "--allow-divergence"]);
     lab.cluster.wait_ready(TIMEOUT).expect("all nodes go on");
     (began, Instant::now())
 }

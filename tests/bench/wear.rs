@@ -1,22 +1,16 @@
-//! What a guest of real size costs its hosts while nothing fails, and how soon a node is back beside it.
+//! What a guest of real size makes its hosts write while nothing fails.
 
-use std::path::PathBuf;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use harness::lab::Lab;
 use harness::lab::busy::BusyGuest;
-use harness::lab::guests::{built_with, in_default_guest};
-use quorate_protocol::replica::Readiness;
+use harness::lab::guests::in_default_guest;
 
+use crate::Figures;
 use crate::spent::Spent;
-use crate::steady::{KEY_VALUE, RAM_MB, start};
-use crate::{Figures, apart};
 
-const RELEASE: &str = "a07745f";
-const ROUNDS: usize = 3;
-const IDLE: Duration = Duration::from_secs(20);
-const AWAY: Duration = Duration::from_secs(30);
+const RAM_MB: u64 = 4096;
 /// A young guest still takes new memory, which can bring a checkpoint after ten seconds.
 const WATCHED_MIN: Duration = Duration::from_secs(90);
 const CHECKPOINT_WITHIN_S: u64 = 4000;
@@ -51,7 +45,8 @@ fn until_checkpoint(lab: &Lab) -> Wear {
 }
 
 fn wear(guest: &BusyGuest, (_, nodes, load, has_call): (&str, usize, &str, bool)) -> Wear {
-    let (lab, mut found) = (start(guest, nodes), Wear::default());
+    let lab = guest.start(nodes, None).expect("the benchmarks need root and etcd");
+    let mut found = Wear::default();
     in_default_guest(&format!("{load}; sleep 10; sync"));
     lab.wait_for_checkpoint();
     let mut watch = || found = until_checkpoint(&lab);
@@ -63,17 +58,12 @@ fn wear(guest: &BusyGuest, (_, nodes, load, has_call): (&str, usize, &str, bool)
     found
 }
 
-/// The computing guests get one round, because it takes long and counts bytes. The guests that leave the cores mostly idle run at once.
+/// Each guest gets one round, because a round takes long and counts bytes. The guests that leave the cores mostly idle run at once.
 pub fn measure(figures: &mut Figures) {
     at_once(figures, &[("computing", 1, "load compute", false)]);
     at_once(figures, &[("computing_call", 1, "load compute", true)]);
-    figures.medians("wear", ROUNDS, |round| {
-        at_once(round, &[("idle", 3, "true", false), ("call", 3, "true", true)]);
-    });
-}
-
-pub fn measure_key_value(figures: &mut Figures) {
-    at_once(figures, &[("key_value", 1, KEY_VALUE, true)]);
+    at_once(figures, &[("idle", 3, "true", false), ("call", 3, "true", true)]);
+    figures.add("rounds_wear", 1.0);
 }
 
 fn at_once(figures: &mut Figures, cases: &[(&str, usize, &str, bool)]) {
@@ -85,35 +75,4 @@ fn at_once(figures: &mut Figures, cases: &[(&str, usize, &str, bool)]) {
             }
         }
     });
-}
-
-pub fn measure_beside_release(figures: &mut Figures) {
-    let (guest, released) = (
-        BusyGuest::new(RAM_MB, &[]),
-        built_with("tests/released/program", &[RELEASE]),
-    );
-    figures.medians("quiet", ROUNDS, |round| {
-        let [own, released] = [None, Some(released.clone())].map(|program| apart(|| idle_and_rejoin(&guest, program)));
-        for (at, key) in ["cpu_percent", "rejoin_s"].into_iter().enumerate() {
-            round.add(&format!("quiet_{key}"), own[at]);
-            round.add(&format!("quiet_released_{key}"), released[at]);
-            round.add(&format!("quiet_{key}_ratio"), own[at] / released[at]);
-        }
-    });
-}
-
-fn idle_and_rejoin(guest: &BusyGuest, program: Option<PathBuf>) -> [f64; 2] {
-    let mut lab = guest.start(3, program).expect("the benchmarks need root and etcd");
-    sleep(IDLE);
-    let before = Spent::by(&lab);
-    sleep(IDLE);
-    let percent = (Spent::by(&lab) - before).all_s / IDLE.as_secs_f64() * 100.0;
-    in_default_guest("load compute");
-    let away = lab.follower(None);
-    lab.power_off(away);
-    sleep(AWAY);
-    let begun = Instant::now();
-    lab.power_on(away);
-    lab.wait_readiness(away, Readiness::Ready);
-    [percent, begun.elapsed().as_secs_f64()]
 }

@@ -45,13 +45,13 @@ fn until_checkpoint(lab: &Lab) -> Wear {
 }
 
 fn wear(guest: &BusyGuest, (_, nodes, load, has_call): (&str, usize, &str, bool)) -> Wear {
-    let lab = guest.start(nodes, None).expect("the benchmarks need root and etcd");
+    let lab = guest.start(nodes).expect("the benchmarks need root and etcd");
     let mut found = Wear::default();
     in_default_guest(&format!("{load}; sleep 10; sync"));
     lab.wait_for_checkpoint();
     let mut watch = || found = until_checkpoint(&lab);
     if has_call {
-        _ = lab.call(watch)
+        lab.call(watch)
     } else {
         watch()
     }
@@ -67,7 +67,7 @@ pub fn measure(figures: &mut Figures) {
 }
 
 fn at_once(figures: &mut Figures, cases: &[(&str, usize, &str, bool)]) {
-    let guest = &BusyGuest::new(RAM_MB, &[]);
+    let guest = &BusyGuest::new(RAM_MB);
     std::thread::scope(|scope| {
         for (name, thread) in Vec::from_iter(cases.iter().map(|case| (case.0, scope.spawn(|| wear(guest, *case))))) {
             for (key, value) in thread.join().expect("a measurement failed") {

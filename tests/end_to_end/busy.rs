@@ -19,8 +19,8 @@ fn run_for(seconds: u64) {
 #[test]
 #[ignore = "make soak"]
 fn votes_in_turns_find_wrong_bits_and_checkpoints_come_when_somebody_needs_one() {
-    let guest = BusyGuest::new(1024, &[]);
-    let Some(mut lab) = guest.start(3, None) else { return };
+    let guest = BusyGuest::new(1024);
+    let Some(mut lab) = guest.start(3) else { return };
     in_default_guest("load store 300 30000");
     lab.wait_for_checkpoint();
 
@@ -60,8 +60,8 @@ fn votes_in_turns_find_wrong_bits_and_checkpoints_come_when_somebody_needs_one()
 #[test]
 #[ignore = "make soak"]
 fn a_backup_and_a_planned_stop_get_a_checkpoint_that_the_budget_would_not_give() {
-    let guest = BusyGuest::new(1024, &[]);
-    let Some(mut lab) = guest.start(2, None) else { return };
+    let guest = BusyGuest::new(1024);
+    let Some(mut lab) = guest.start(2) else { return };
     in_default_guest("load store 600 -1");
     lab.wait_for_checkpoint();
     let (backups, first) = (tempfile::tempdir().unwrap(), checkpoint(&lab, 0));

@@ -219,8 +219,8 @@ fn text_stays_text_for_each_kind_of_target() {
 #[test]
 #[ignore = "make soak"]
 fn the_work_the_panic_and_the_reboot_of_a_pc_are_recorded() {
-    let guest = harness::lab::busy::BusyGuest::new(512, &[]);
-    let Some(lab) = guest.start(1, None) else { return };
+    let guest = harness::lab::busy::BusyGuest::new(512);
+    let Some(lab) = guest.start(1) else { return };
     let used = |command| {
         let before = lab.whole_status(0).unwrap().usage.unwrap();
         in_default_guest(command);

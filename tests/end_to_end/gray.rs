@@ -1,4 +1,4 @@
-//! Hosts that fail half-way. The benchmark `gray` has the times.
+//! Hosts that fail half-way.
 
 use std::net::UdpSocket;
 use std::time::Duration;
@@ -81,7 +81,7 @@ fn no_member_gives_its_vote_up_in_two_minutes() {
 #[test]
 #[ignore = "make soak"]
 fn roles_leave_a_sick_host_beside_a_busy_pc() {
-    let guest = BusyGuest::new(1024, &[]);
+    let guest = BusyGuest::new(1024);
     let Some((lab, _files)) = start(guest.setup(3)) else {
         return;
     };

@@ -130,7 +130,7 @@ fn the_default_installation_of_the_latest_release_is_upgraded_and_rolled_back_un
 #[test]
 #[ignore = "builds the release: make soak"]
 fn a_busy_guest_of_the_latest_release_is_upgraded_and_rolled_back() {
-    let guest = BusyGuest::new(1024, &[]);
+    let guest = BusyGuest::new(1024);
     let Some((lab, _versions)) = start_release(guest.setup(1)) else {
         return;
     };

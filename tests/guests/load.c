@@ -4,7 +4,6 @@
  *   echo              returns the datagrams that come to port 7, before all other programs
  *   compute           touches no memory
  *   store MIB RATE    changes a word at a random place RATE times a second, as a key-value store does; -1: as fast as it can
- *   scatter MIB       prints a line, changes 100 million random words in huge pages, and prints another one
  */
 #include <arpa/inet.h>
 #include <err.h>
@@ -17,7 +16,7 @@
 #include <sys/timerfd.h>
 #include <unistd.h>
 
-enum { BATCHES_PER_S = 20, HUGE_PAGE_BYTES = 2 << 20, SCATTERED_WORDS = 100000000 };
+enum { BATCHES_PER_S = 20, HUGE_PAGE_BYTES = 2 << 20 };
 
 static uint64_t seed, word_count, *words;
 
@@ -35,12 +34,12 @@ static void require(int holds, const char *what)
     }
 }
 
-static void fill(const char *mib, int advice)
+static void fill(const char *mib)
 {
     const size_t bytes = (size_t)atol(mib) << 20;
 
     words = aligned_alloc(HUGE_PAGE_BYTES, bytes);
-    require(words && madvise(words, bytes, advice) == 0, "memory");
+    require(words != NULL, "memory");
     for (seed = getpid(); word_count < bytes / sizeof(*words); word_count++) {
         words[word_count] = draw();
     }
@@ -98,7 +97,7 @@ static void store(int parent, const char *mib, long rate)
     const int timer = timerfd_create(CLOCK_MONOTONIC, 0);
     uint64_t batches;
 
-    fill(mib, MADV_NORMAL);
+    fill(mib);
     require(timerfd_settime(timer, 0, &(struct itimerspec){period, period}, NULL) == 0, "timer");
     detach(parent);
     while (read(timer, &batches, sizeof(batches)) > 0) {
@@ -116,14 +115,8 @@ int main(int argc, char **argv)
         }
     } else if (argc == 4 && strcmp(argv[1], "store") == 0) {
         store(split(), argv[2], atol(argv[3]));
-    } else if (argc == 3 && strcmp(argv[1], "scatter") == 0) {
-        fill(argv[2], MADV_HUGEPAGE);
-        sleep(12); /* until a checkpoint has the new memory */
-        dprintf(STDOUT_FILENO, "filled\n");
-        change(SCATTERED_WORDS);
-        dprintf(STDOUT_FILENO, "changed\n");
     } else {
-        errx(64, "usage: load echo | compute | store MIB RATE | scatter MIB");
+        errx(64, "usage: load echo | compute | store MIB RATE");
     }
     return 0;
 }

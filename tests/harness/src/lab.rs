@@ -9,7 +9,6 @@ use quorate_demo::client::{Conversation, Pace, connect, get};
 use quorate_demo::cluster::{BUILT_IN, Cluster, Spec};
 use quorate_demo::topology::switch::{self, Attachment, FLOATING};
 use quorate_demo::topology::{self, EXTERNAL, PEERS, Topology, isolate, node, output};
-use quorate_guest::settings::PC_HARDWARE;
 use quorate_node::admin::Process;
 use quorate_protocol::replica::Readiness;
 
@@ -28,10 +27,6 @@ pub use setup::{Setup, StoreKind};
 
 /// Patience for what takes seconds at most on two busy cores.
 pub const TIMEOUT: Duration = Duration::from_secs(150);
-/// The newest hardware version of a PC in release 0.2.0.
-pub const HARDWARE_OF_0_2: u8 = 2;
-/// The same in releases 0.3.0 and 0.4.0.
-pub const HARDWARE_OF_0_3: u8 = 3;
 /// The commit of release 0.5.0, the only one that upgrades live.
 pub const LATEST_RELEASE: &str = "d45aa68";
 
@@ -99,7 +94,6 @@ impl Lab {
             _ => gateways.iter().map(|gateway| Gateway::url([gateway])).collect(),
         };
         let (guest, network_extra) = setup.guest.settings();
-        let hardware = |version: u8| format!("hardware = {version}\n");
         let program = setup.program.clone().unwrap_or_else(crate::program);
         let spec = Spec {
             program: match setup.version {
@@ -119,7 +113,7 @@ impl Lab {
                 ),
             },
             stores,
-            guest: format!("{}{guest}", setup.guest_extra).replace(&hardware(PC_HARDWARE), &hardware(setup.hardware)),
+            guest: format!("{}{guest}", setup.guest_extra),
             network_extra: match setup.mode {
                 "nat" => network_extra + setup.network_extra,
                 _ => setup.network_extra.into(),

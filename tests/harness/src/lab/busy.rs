@@ -1,8 +1,7 @@
 //! A guest with much memory and the loads of `tests/guests/load.c`, and a telephone call with it.
 
 use std::net::UdpSocket;
-use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
 use quorate_demo::client::connect;
@@ -14,11 +13,10 @@ use super::{GuestKind, Lab, Setup, debian_on};
 use crate::shell::sh;
 
 /// Gives the guest the command `load`.
-pub const INSTALL: &str = "install /dev/vdb /usr/bin/load && cp /usr/bin/load /tmp/answer && /tmp/answer echo";
+const INSTALL: &str = "install /dev/vdb /usr/bin/load && cp /usr/bin/load /tmp/answer && /tmp/answer echo";
 const DATAGRAM_EVERY: Duration = Duration::from_millis(20);
 /// A frame of G.711 in RTP.
 const DATAGRAM_BYTES: usize = 172;
-const LOST_AFTER: Duration = Duration::from_secs(2);
 
 /// Debian on a PC with one vCPU. Its second disk is the program.
 pub struct BusyGuest {
@@ -28,7 +26,7 @@ pub struct BusyGuest {
 }
 
 impl BusyGuest {
-    pub fn new(ram_mb: u64, more_disks: &[PathBuf]) -> BusyGuest {
+    pub fn new(ram_mb: u64) -> BusyGuest {
         let (debian, files) = (debian_on("pc-x86-64"), tempfile::tempdir().unwrap());
         let (source, program) = (crate::source("tests/guests/load.c"), files.path().join("load.img"));
         sh(&format!(
@@ -38,12 +36,7 @@ impl BusyGuest {
         let mut settings = debian
             .settings(Boot::Services, None)
             .replace(&usual, &format!("ram_mb = {ram_mb}"));
-        settings.extend(
-            [&program]
-                .into_iter()
-                .chain(more_disks)
-                .map(|disk| format!("[[guest.disk]]\nimage = {disk:?}\nraw = true\n")),
-        );
+        settings += &format!("[[guest.disk]]\nimage = {program:?}\nraw = true\n");
         BusyGuest {
             settings: settings.leak(),
             _files: files,
@@ -62,25 +55,10 @@ impl BusyGuest {
         }
     }
 
-    /// Boots it there. Another `program` may be a release.
-    pub fn start(&self, nodes: usize, program: Option<PathBuf>) -> Option<Lab> {
-        Lab::start(&self.setup(nodes).with_release(program)).inspect(Lab::install_loads)
+    /// Boots it there.
+    pub fn start(&self, nodes: usize) -> Option<Lab> {
+        Lab::start(&self.setup(nodes)).inspect(Lab::install_loads)
     }
-}
-
-/// Ends all loads.
-pub fn rest() {
-    in_default_guest("busybox killall load; while busybox pidof load; do sleep 0.2; done");
-}
-
-/// What a call has seen.
-#[derive(Debug)]
-pub struct Call {
-    pub p99_ms: f64,
-    pub longest_ms: f64,
-    /// The longest time between two echoes.
-    pub silence: Duration,
-    pub lost: usize,
 }
 
 impl Lab {
@@ -89,58 +67,25 @@ impl Lab {
         in_default_guest(INSTALL);
     }
 
-    /// Sends a datagram every 20 ms `meanwhile`.
-    pub fn call(&self, meanwhile: impl FnOnce()) -> Call {
-        let (socket, begun, ends) = (
-            inside("client", || UdpSocket::bind("0.0.0.0:0").unwrap()),
-            Instant::now(),
-            AtomicBool::new(false),
-        );
+    /// Sends a datagram every 20 ms `meanwhile`, which the guest echoes.
+    pub fn call(&self, meanwhile: impl FnOnce()) {
+        let socket = inside("client", || UdpSocket::bind("0.0.0.0:0").unwrap());
         socket.connect(self.guest(7)).unwrap();
-        socket.set_read_timeout(Some(LOST_AFTER)).unwrap();
-        let send = || {
-            let (mut datagram, mut count) = ([0; DATAGRAM_BYTES], 0);
-            while !ends.load(Ordering::Relaxed) {
-                datagram[..16].copy_from_slice(&begun.elapsed().as_micros().to_le_bytes());
-                socket.send(&datagram).unwrap();
-                count += 1;
-                std::thread::sleep((DATAGRAM_EVERY * count).saturating_sub(begun.elapsed()));
-            }
-            count as usize
-        };
-        let receive = || {
-            let (mut trips, mut sent) = (std::collections::BTreeMap::new(), [0; 16]);
-            loop {
-                match socket.recv(&mut sent) {
-                    Ok(_) => {
-                        _ = trips
-                            .entry(sent)
-                            .or_insert(begun.elapsed().as_micros() - u128::from_le_bytes(sent))
-                    }
-                    Err(_) if ends.load(Ordering::Relaxed) => return trips,
-                    Err(_) => {}
+        std::thread::scope(|scope| {
+            let ((_goes_on, ended), socket) = (mpsc::channel::<()>(), &socket);
+            scope.spawn(move || {
+                let mut next = Instant::now();
+                while ended.recv_timeout(next.saturating_duration_since(Instant::now()))
+                    == Err(RecvTimeoutError::Timeout)
+                {
+                    socket.send(&[0; DATAGRAM_BYTES]).unwrap();
+                    next += DATAGRAM_EVERY;
                 }
-            }
-        };
-        let (sent, trips) = std::thread::scope(|scope| {
-            let (sender, receiver) = (scope.spawn(send), scope.spawn(receive));
-            let done = std::panic::catch_unwind(std::panic::AssertUnwindSafe(meanwhile));
-            ends.store(true, Ordering::Relaxed);
-            done.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-            (sender.join().unwrap(), receiver.join().unwrap())
+            });
+            meanwhile();
         });
-        let mut arrivals = Vec::from_iter(trips.iter().map(|(sent, trip)| u128::from_le_bytes(*sent) + trip));
-        arrivals.sort_unstable();
-        let silence_us = arrivals.windows(2).map(|two| two[1] - two[0]).max().unwrap_or(0);
-        let mut trips = Vec::from_iter(trips.into_values());
-        trips.sort_unstable();
-        let [p99_ms, longest_ms] = [trips.len() * 99 / 100, trips.len() - 1].map(|at| trips[at] as f64 / 1000.0);
-        Call {
-            p99_ms,
-            longest_ms,
-            silence: Duration::from_micros(silence_us as u64),
-            lost: sent - trips.len(),
-        }
+        socket.set_nonblocking(true).unwrap();
+        socket.recv(&mut [0; DATAGRAM_BYTES]).expect("the guest has answered");
     }
 
     /// How often the running nodes have ceased to be ready.

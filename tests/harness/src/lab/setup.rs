@@ -60,8 +60,6 @@ pub struct Setup {
     pub version: Option<&'static str>,
     /// The nodes run this program instead of the one under test.
     pub program: Option<PathBuf>,
-    /// A PC of the newest hardware version has this one instead.
-    pub hardware: u8,
     /// Hosts, client and database are on one switch, without a router. `network_extra` has all addresses and rules then.
     pub switch: Option<Attachment>,
 }
@@ -87,7 +85,6 @@ impl Setup {
             version: None,
             distances: None,
             program: None,
-            hardware: quorate_guest::settings::PC_HARDWARE,
             switch: None,
         }
     }
@@ -110,16 +107,6 @@ impl Setup {
             guest_extra: "cpus = 2\n",
             cluster_extra: "[checkpoint]\nsql_blocks = false\n",
             ..Setup::floating(StoreKind::BuiltIn)
-        }
-    }
-
-    /// The same with the `program` of release 0.3.0 or 0.4.0, and with their hardware. `None`: with this build.
-    pub fn with_release(self, program: Option<PathBuf>) -> Setup {
-        let hardware = program.as_ref().map_or(self.hardware, |_| super::HARDWARE_OF_0_3);
-        Setup {
-            hardware,
-            program,
-            ..self
         }
     }
 

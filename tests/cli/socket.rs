@@ -19,7 +19,9 @@ struct Fake {
 
 impl AdminBackend for Fake {
     async fn status(&self) -> Result<Status, Refusal> {
-        Ok(serde_json::from_str(STATUS).expect("a status"))
+        Ok(serde_json::from_str::<Status>(STATUS)
+            .expect("a status")
+            .with_own_report())
     }
 
     async fn digest(&self, at: Option<Index>) -> Result<DigestAt, Refusal> {

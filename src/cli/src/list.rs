@@ -69,7 +69,7 @@ fn describe(file: &Path, listed: &mut Listed) -> Result<(), Failure> {
         Some(config.cluster.current_nodes().count()),
     );
     check_restored(file, &config, Exit::Temporary)?;
-    match admin::Client::connect(&config.admin.socket).and_then(admin::Client::whole_status) {
+    match admin::Client::connect(&config.admin.socket).and_then(admin::Client::status) {
         Err(AdminError::NotRunning(_)) if is_removed => listed.state = "removed".to_owned(),
         Err(AdminError::NotRunning(socket)) => {
             listed.waits = waits_for(&socket);

@@ -8,7 +8,7 @@ use machine::board::Board;
 use quorate_guest::settings::Config;
 use quorate_manage::waiting::{ask_soon, poll};
 use quorate_membership::report::{GuestTrouble, OffBy};
-use quorate_node::admin::{self, AdminError, WholeStatus};
+use quorate_node::admin::{self, AdminError, Status};
 use quorate_protocol::log::Button;
 
 use super::admin::ButtonArgs;
@@ -44,7 +44,7 @@ pub(super) struct StopArgs {
 }
 
 /// What the guest does, in a word.
-pub(super) fn state(status: &WholeStatus) -> &'static str {
+pub(super) fn state(status: &Status) -> &'static str {
     match status.activity.as_str() {
         _ if status.stopped.is_some() => "failed",
         "stopped" => "off",
@@ -56,7 +56,7 @@ pub(super) fn state(status: &WholeStatus) -> &'static str {
 
 /// Whether the guest is off, by a node that follows the log.
 fn is_off(socket: &Path) -> Result<bool, AdminError> {
-    let status = admin::client::whole_status(socket)?;
+    let status = admin::client::status(socket)?;
     match status.readiness {
         readiness if readiness.votes() => Ok(status.activity == "stopped"),
         other => Err(AdminError::Refused(format!("it is {}", admin::NodeState::from(other)))),
@@ -74,7 +74,7 @@ impl PowerArgs {
             return Ok(false);
         }
         if button == Button::Power {
-            quorate_manage::room::needs_running_guest(&admin::client::whole_status(socket)?)?;
+            quorate_manage::room::needs_running_guest(&admin::client::status(socket)?)?;
         }
         self.button.press_at(socket, button)?;
         let (begun, mut is_told) = (Instant::now(), button != Button::Power);
@@ -118,7 +118,7 @@ pub(super) fn stop(arguments: &StopArgs, config: impl FnOnce() -> Result<Config,
     let has_changed = power.set_power(&socket, button, true)?;
     // A guest that has turned itself off would start again, and be an incident until then.
     let is_unasked = || {
-        let troubles = admin::client::whole_status(&socket).ok()?.guest?.troubles;
+        let troubles = admin::client::status(&socket).ok()?.guest?.troubles;
         Some(
             troubles
                 .iter()

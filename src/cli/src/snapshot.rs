@@ -166,7 +166,7 @@ fn wait(
         let is_gone = std::mem::replace(&mut was_listed, now.is_some()) && now.is_none();
         answered_at = Some(Instant::now());
         if now.as_ref().is_some_and(|it| !it.complete) && !is_done(None) {
-            let status = Client::connect(socket).and_then(Client::whole_status);
+            let status = Client::connect(socket).and_then(Client::status);
             pause = status.map_or(Ok(()), |status| room::needs_running_guest(&status));
         }
         (is_gone || pause.is_err() || is_done(now.as_ref())).then_some(now)

@@ -12,15 +12,12 @@ use clap::Args;
 use comfy_table::Table;
 use quorate_guest::explain::rfc3339;
 use quorate_guest::settings::Config;
-use quorate_guest::state::GuestView;
 use quorate_manage::install::check_restored;
 use quorate_manage::running::{show_checkpoint, show_checkpoints};
-use quorate_membership::report::Replay;
 use quorate_membership::tolerance::Tolerance;
 use quorate_node::admin::probes::PathStatus;
 use quorate_node::admin::{
-    AdminError, Client, EvictedNode, NodeRole, NodeState, NodeStatus, PeerStatus, Process, StoppedMachine, WholeStatus,
-    word,
+    AdminError, Client, EvictedNode, NodeRole, NodeState, NodeStatus, PeerStatus, Process, Status, StoppedMachine, word,
 };
 use quorate_node::load::HostCondition;
 use quorate_protocol::log::AgreedTime;
@@ -74,7 +71,7 @@ pub(super) fn status(arguments: &StatusArgs, config: impl FnOnce() -> Result<Con
         take(&mut status.hosts),
         take(&mut status.health),
     );
-    // A node of release 0.3.0 has no verdict, and a host whose datagrams do not arrive is in none.
+    // The monitors have no verdict on a host whose datagrams do not arrive.
     let is_judged = |name: &String| health.iter().any(|it| it.host == *name && it.vitals.is_some());
     let others = Vec::from_iter(hosts.into_iter().filter(|it| !is_judged(&it.node)));
     let waits = status
@@ -101,7 +98,7 @@ pub(super) fn status(arguments: &StatusArgs, config: impl FnOnce() -> Result<Con
 }
 
 /// For a command that shows all nodes, which the database can show too.
-pub(super) fn of_node(socket: &Path) -> Result<WholeStatus, Failure> {
+pub(super) fn of_node(socket: &Path) -> Result<Status, Failure> {
     match Client::connect(socket) {
         Err(error @ AdminError::NotRunning(_)) => {
             let stopped = Failure::from(error);
@@ -112,33 +109,22 @@ pub(super) fn of_node(socket: &Path) -> Result<WholeStatus, Failure> {
                 format!("{}. {others}", stopped.fix()),
             ))
         }
-        client => Ok(client?.whole_status()?),
+        client => Ok(client?.status()?),
     }
 }
 
 #[derive(Serialize)]
 struct Judged {
-    /// The released keys.
     #[serde(flatten)]
-    status: quorate_node::admin::Status,
+    status: Status,
     #[serde(skip_serializing_if = "Option::is_none")]
     tolerance: Option<Tolerance>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    paths: Vec<PathStatus>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    hosts: Vec<HostCondition>,
     #[serde(flatten)]
     health: crate::health::Keys,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    addresses: Vec<std::net::IpAddr>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    guest: Option<GuestView>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    replay: Option<Replay>,
 }
 
 impl Judged {
-    fn of(mut status: WholeStatus) -> Judged {
+    fn of(mut status: Status) -> Judged {
         // The first release's name of this counter. Metrics have only one name, so that their sum is right.
         let dropped = &mut status.edge.dropped;
         if let Some(&count) = dropped.get("not_ip") {
@@ -146,13 +132,15 @@ impl Judged {
         }
         Judged {
             tolerance: status.survey().map(|survey| survey.tolerance),
-            paths: take(&mut status.paths),
-            hosts: take(&mut status.hosts),
             health: crate::health::keys(&status.health),
-            addresses: take(&mut status.addresses),
-            guest: status.guest.take(),
-            replay: status.replay,
-            status: status.into(),
+            // Only the program itself reads these parts, so their form may change.
+            status: Status {
+                health: Vec::new(),
+                reports: Vec::new(),
+                usage: None,
+                waits: None,
+                ..status
+            },
         }
     }
 }
@@ -166,9 +154,7 @@ pub(super) fn of_all(arguments: &StatusArgs, machines: &[Machine]) -> Result<(),
     if arguments.json {
         return machines::each_as_json(machines, |machine, all| {
             all.push(match machine.has_node() {
-                true => json!(Judged::of(
-                    arguments.socket.connect(|| config(machine))?.whole_status()?
-                )),
+                true => json!(Judged::of(arguments.socket.connect(|| config(machine))?.status()?)),
                 false => super::member::as_json(&machine.site()?)?,
             });
             Ok(())
@@ -212,7 +198,7 @@ fn show_paths(paths: &[PathStatus]) -> String {
 }
 
 /// A status for people.
-fn show(status: &WholeStatus) -> String {
+fn show(status: &Status) -> String {
     let mut table = Table::new();
     table.load_style(comfy_table::presets::NOTHING);
     let mut row = |name: &str, value: String| {
@@ -284,7 +270,7 @@ fn show(status: &WholeStatus) -> String {
 }
 
 /// What the database or the node's copy lacks.
-fn show_losses(status: &WholeStatus, row: &mut impl FnMut(&str, String)) {
+fn show_losses(status: &Status, row: &mut impl FnMut(&str, String)) {
     if let Some(what) = &status.behind {
         row("", format!("{what}\n{}", quorate_manage::recover::ADVICE));
     }
@@ -301,7 +287,7 @@ fn processors(machine::CpuCount { on, wanted, max }: machine::CpuCount) -> Strin
 }
 
 /// What it does, and with whom.
-fn show_work(status: &WholeStatus, row: &mut impl FnMut(&str, String)) {
+fn show_work(status: &Status, row: &mut impl FnMut(&str, String)) {
     let mut append = format!("p50 {} us, p99 {} us", status.append_p50_us, status.append_p99_us);
     if status.append_depth > 1 {
         let _ = write!(append, ", up to {} at once", status.append_depth);
@@ -361,7 +347,7 @@ fn show_work(status: &WholeStatus, row: &mut impl FnMut(&str, String)) {
 }
 
 /// Other versions and settings.
-fn show_changes(status: &WholeStatus, row: &mut impl FnMut(&str, String)) {
+fn show_changes(status: &Status, row: &mut impl FnMut(&str, String)) {
     if let (Process::StandsIn, Some(version)) = (status.upgrade.process, &status.upgrade.version) {
         row(
             "upgrade",
@@ -533,7 +519,7 @@ mod tests {
 
     #[test]
     fn a_machine_that_failed_is_said_with_what_to_do() {
-        let mut status = WholeStatus::from(super::sample::status());
+        let mut status = super::sample::status();
         assert!(!show(&status).contains("stopped"));
         let why = "machine/src/bus.rs:146: rtc wants to run at ...".to_owned();
         status.stopped = Some(StoppedMachine { index: 4711, why });

@@ -15,7 +15,7 @@ use quorate_guest::settings::web::origin;
 use quorate_host::clock;
 use quorate_manage::change::{Change, ChangeOptions};
 use quorate_manage::neighbours::free_web_port;
-use quorate_node::admin::{Authority, Client, WebSite, WholeStatus};
+use quorate_node::admin::{Authority, Client, Status, WebSite};
 use quorate_node::node::{free_bytes, log_id};
 use quorate_node::screen::png;
 use quorate_node::web::past::{Answer, Question};
@@ -182,14 +182,14 @@ fn served(site: Option<WebSite>) -> Result<WebSite, Failure> {
 }
 
 /// The time of the newest entry, which a node that lags has yet to execute.
-fn agreed_ns(status: &WholeStatus) -> u64 {
+fn agreed_ns(status: &Status) -> u64 {
     status
         .agreed_time_ns
         .saturating_add(status.lag_ms.saturating_mul(1_000_000))
 }
 
 /// A node that lies would like a token for another machine, or one that never ends.
-fn check_claims(status: &WholeStatus, machine: Option<&str>, may_be_ahead: bool) -> Result<(), Failure> {
+fn check_claims(status: &Status, machine: Option<&str>, may_be_ahead: bool) -> Result<(), Failure> {
     if let Some(wanted) = machine.filter(|wanted| *wanted != status.machine) {
         let what = format!(
             "the node says that it runs machine {:?}, not {wanted:?}",
@@ -215,7 +215,7 @@ fn new_token(
 ) -> Result<(), Failure> {
     let name = name_or_user(arguments.name.as_ref(), "visitor")?;
     let socket = arguments.socket.path(&config)?;
-    let status = Client::connect(&socket)?.whole_status()?;
+    let status = Client::connect(&socket)?.status()?;
     check_claims(&status, machine, arguments.time_is_ahead)?;
     let Authority { operators, web, .. } = Client::connect(&socket)?.operators()?;
     let site = served(web)?;

@@ -32,7 +32,7 @@ pub fn make(
 ) -> Result<(Taken, Vec<String>), Failure> {
     let config = crate::in_force::settings(file)?.in_force;
     check_directory(directory)?;
-    let state = admin::client::whole_status(&config.admin.socket).map(|status| NodeState::from(status.readiness));
+    let state = admin::client::status(&config.admin.socket).map(|status| NodeState::from(status.readiness));
     if !force && !matches!(state, Ok(NodeState::Ready | NodeState::Draining | NodeState::EdgeUnfit)) {
         let what = match state {
             Ok(state) => format!("this host's data may be out of date, because the node's state is \"{state}\""),

@@ -25,7 +25,7 @@ use quorate_guest::settings::Config;
 use quorate_host::space::Space;
 use quorate_membership::budget::{self, Work};
 use quorate_membership::survey::StoreKind;
-use quorate_node::admin::{self, WholeStatus};
+use quorate_node::admin::{self, Status};
 use quorate_node::node::{Sizes, of_host};
 use quorate_node::web::certificate::SelfSigned;
 use quorate_protocol::log::{Entry, Index, LogError};
@@ -60,7 +60,7 @@ pub fn findings(site: &Site, seen: &Seen, time_limit: Duration) -> Result<Vec<Fi
 }
 
 fn of_node((file, config): (&Path, &Config), seen: &Seen, time_limit: Duration) -> Result<Vec<Finding>, Failure> {
-    let whole = admin::Client::connect(&config.admin.socket).and_then(admin::Client::whole_status);
+    let whole = admin::Client::connect(&config.admin.socket).and_then(admin::Client::status);
     let (status, paths) = (whole.as_ref(), whole.as_ref().map_or(&[][..], |it| &it.paths));
     may_run(
         file,
@@ -122,14 +122,14 @@ fn may_run(file: &Path, config: &Config, serves: bool, time_limit: Duration) -> 
     Err(Failure::new(Exit::Config, what, clear_host(&config.cluster.machine)))
 }
 
-fn node(config: &Config, status: Result<&WholeStatus, &admin::AdminError>) -> Finding {
+fn node(config: &Config, status: Result<&Status, &admin::AdminError>) -> Finding {
     let machine = &config.cluster.machine;
     match status {
         Ok(status) if status.readiness == Readiness::DatabaseBehind => {
             let found = admin::NodeState::DatabaseBehind.to_string();
             Finding::new("node", found, Verdict::Wrong, &recovery::advice(config))
         }
-        Ok(WholeStatus {
+        Ok(Status {
             replay: Some(replay), ..
         }) => Finding::new("node", replay.to_string(), Verdict::Look, REPLAY),
         Ok(status) => {
@@ -337,7 +337,7 @@ fn guest(config: &Config, genesis: Result<Option<Entry>, LogError>, needs_recove
 }
 
 /// The other nodes, both ways where this one runs.
-fn peers(config: &Config, status: Option<&WholeStatus>) -> Vec<Finding> {
+fn peers(config: &Config, status: Option<&Status>) -> Vec<Finding> {
     let others = config
         .cluster
         .current_nodes()

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use quorate_membership::health::of_sick;
-use quorate_node::admin::{AdminError, Client, NodeState, Service, WholeStatus};
+use quorate_node::admin::{AdminError, Client, NodeState, Service, Status};
 use quorate_protocol::log::{Act, NodeId};
 
 use crate::operator::OperatorKey;
@@ -15,19 +15,19 @@ use crate::{Exit, Failure};
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 /// The usual advice for a stopped node is to start it, which is of no use to an operator who wants the node out of service.
-fn status_before(socket: &Path) -> Result<WholeStatus, Failure> {
+fn status_before(socket: &Path) -> Result<Status, Failure> {
     match Client::connect(socket) {
         Err(error @ AdminError::NotRunning(_)) => Err(Failure::new(
             Exit::Temporary,
             error.to_string(),
             "a stopped node serves no clients, and is not drained when it starts again. If the node is starting, wait; `quorate check` shows its state",
         )),
-        client => Ok(client?.whole_status()?),
+        client => Ok(client?.status()?),
     }
 }
 
 /// Returns whether the machine needs this host.
-fn warn_if_needed(status: &WholeStatus) -> bool {
+fn warn_if_needed(status: &Status) -> bool {
     let tolerance = status.survey().map(|survey| survey.tolerance);
     let Some(tolerance) = tolerance.filter(|it| !it.may_fail.contains(&status.node)) else {
         return false;
@@ -50,7 +50,7 @@ pub fn drain(socket: &Path, back_after: Option<Duration>, force: bool) -> Result
         .iter()
         .for_each(|ailment| note(format!("warning: {ailment}")));
     loop {
-        let status = Client::connect(socket)?.whole_status()?;
+        let status = Client::connect(socket)?.status()?;
         // Another host may have drained at the same time.
         if status.service == Service::Drained && !has_warned {
             warn_if_needed(&status);
@@ -77,7 +77,7 @@ pub fn drain(socket: &Path, back_after: Option<Duration>, force: bool) -> Result
 }
 
 pub fn undrain(socket: &Path) -> Result<(), Failure> {
-    let before = Client::connect(socket)?.whole_status()?;
+    let before = Client::connect(socket)?.status()?;
     Client::connect(socket)?.undrain()?;
     step(match before.service {
         Service::In => format!("{} was not drained\n", before.node),
@@ -86,7 +86,7 @@ pub fn undrain(socket: &Path) -> Result<(), Failure> {
 }
 
 pub fn readmit(socket: &Path, operator: &OperatorKey, name: &str) -> Result<(), Failure> {
-    let nodes = Client::connect(socket)?.whole_status()?.nodes;
+    let nodes = Client::connect(socket)?.status()?.nodes;
     // They are listed by their numbers.
     let Some((id, node)) = (0..).map(NodeId).zip(&nodes).find(|(_, node)| node.node == name) else {
         let names: Vec<&str> = nodes.iter().map(|node| node.node.as_str()).collect();

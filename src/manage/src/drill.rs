@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use quorate_membership::report::MemberState;
 use quorate_membership::survey::{StoreKind, Survey};
 use quorate_node::admin::drill::{Consent, DrillRequest};
-use quorate_node::admin::{AdminError, Client, NodeState, WholeStatus};
+use quorate_node::admin::{AdminError, Client, NodeState, Status};
 use quorate_protocol::drill::{BEGINS_WITHIN, HOLD, OUTAGE};
 use quorate_recorder::site::Site;
 use quorate_recorder::survey::Seen;
@@ -148,9 +148,9 @@ impl<'a> Drill<'a> {
     }
 
     /// The status, or why no host may fail now.
-    fn status(&self) -> Result<Result<WholeStatus, String>, Failure> {
+    fn status(&self) -> Result<Result<Status, String>, Failure> {
         let Seen { status, survey } = self.runtime.block_on(Seen::now(self.site, &self.hosts));
-        let mut whole = status.map_or_else(|| self.node()?.whole_status(), Ok)?;
+        let mut whole = status.map_or_else(|| self.node()?.status(), Ok)?;
         let Some(survey) = survey else {
             return Ok(Err("this host's node has not answered in time".to_owned()));
         };
@@ -189,7 +189,7 @@ impl<'a> Drill<'a> {
     }
 
     /// Also returns what is wrong if the host has not come back. Otherwise it renews the `status`.
-    fn take_out(&mut self, host: String, target: &Target, status: &mut WholeStatus) -> Result<(Turn, String), Failure> {
+    fn take_out(&mut self, host: String, target: &Target, status: &mut Status) -> Result<(Turn, String), Failure> {
         let (roles, is_own) = (roles(status, &host), host == status.node);
         let (asked_at, _) = self.ask(status.nodes.iter().map(|it| &it.node).find(|it| **it == host))?;
         let ends_at = Instant::now() + OUTAGE;
@@ -213,7 +213,7 @@ impl<'a> Drill<'a> {
         }
         while Instant::now() < ends_at {
             if !is_own {
-                target.follow(&self.node()?.whole_status()?);
+                target.follow(&self.node()?.status()?);
             }
             std::thread::sleep(LOOK_EVERY);
         }
@@ -234,12 +234,12 @@ impl<'a> Drill<'a> {
     }
 
     /// Waits until all has been well for a second: the host's return may disturb the others. Also returns when that began, after `since`.
-    fn wait_well(&self, target: &Target, since: Instant) -> Result<(WholeStatus, Duration), String> {
+    fn wait_well(&self, target: &Target, since: Instant) -> Result<(Status, Duration), String> {
         let (mut well_since, mut told) = (None, String::new());
         loop {
             let before = Instant::now();
             while before.elapsed() < CHECK_EVERY {
-                if let Ok(status) = self.node().and_then(Client::whole_status) {
+                if let Ok(status) = self.node().and_then(Client::status) {
                     target.follow(&status);
                 }
                 std::thread::sleep(LOOK_EVERY);
@@ -266,7 +266,7 @@ impl<'a> Drill<'a> {
 }
 
 /// Why the machine may not bear the loss of a host.
-fn obstacle(status: &WholeStatus, survey: Survey) -> Option<String> {
+fn obstacle(status: &Status, survey: Survey) -> Option<String> {
     // A drill stops only the nodes, and leaves a file alone.
     let is_exposed = survey.tolerance.spare_hosts < 1 && survey.store != StoreKind::File;
     Some(match status.nodes.iter().find(|it| it.state != NodeState::Ready) {
@@ -283,13 +283,13 @@ fn obstacle(status: &WholeStatus, survey: Survey) -> Option<String> {
 }
 
 /// The nodes, and then the witnesses.
-fn hosts(status: &WholeStatus) -> Vec<String> {
+fn hosts(status: &Status) -> Vec<String> {
     let witnesses = status.store_members.iter().filter(|member| member.is_witness);
     let nodes = status.nodes.iter().map(|it| it.node.clone());
     nodes.chain(witnesses.map(|it| it.member.clone())).collect()
 }
 
-fn roles(status: &WholeStatus, host: &String) -> Vec<&'static str> {
+fn roles(status: &Status, host: &String) -> Vec<&'static str> {
     let member = status.store_members.iter().find(|it| it.member == *host);
     let all = [
         ("speaker", status.speaker.as_ref() == Some(host)),

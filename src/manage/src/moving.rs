@@ -251,7 +251,7 @@ impl<'a> Present<'a> {
 async fn absent(config: &Config, store: &Store, expected: &[String], time_limit: Duration) -> Vec<String> {
     let begun = Instant::now();
     loop {
-        let status = admin::client::whole_status(&config.admin.socket).ok();
+        let status = admin::client::status(&config.admin.socket).ok();
         let nodes = status
             .filter(|it| it.store == store.to_string())
             .map_or(Vec::new(), |it| it.nodes);

@@ -107,7 +107,7 @@ pub fn recover(
         let fix = "run the command as root, on a host whose node has run the machine";
         return Err(Failure::new(Exit::Data, what, fix));
     };
-    let status = admin::client::whole_status(&config.admin.socket).ok();
+    let status = admin::client::status(&config.admin.socket).ok();
     let own = Own {
         url: arguments.store.clone().unwrap_or_else(|| config.cluster.store.url()),
         serves: status.as_ref().is_some_and(|status| status.readiness.votes()),

@@ -184,7 +184,7 @@ fn is_listed(config: &Config) -> Result<bool, Failure> {
         );
         return Err(Failure::unchanged(Exit::Usage, format!("{node} is the only node"), fix));
     }
-    if admin::client::whole_status(&config.admin.socket).is_ok_and(|status| status.readiness.votes()) {
+    if admin::client::status(&config.admin.socket).is_ok_and(|status| status.readiness.votes()) {
         return Ok(true);
     }
     fate(config, TIMEOUT).map(|_| false).ok_or_else(|| {

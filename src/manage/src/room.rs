@@ -7,7 +7,7 @@ use std::time::Duration;
 use quorate_guest::settings::Config;
 use quorate_membership::budget::{self, Lack, Work};
 use quorate_membership::report::GuestTrouble;
-use quorate_node::admin::{self, Client, WholeStatus};
+use quorate_node::admin::{self, Client, Status};
 
 use crate::waiting::ask_soon;
 use crate::{Exit, Failure};
@@ -16,13 +16,13 @@ use crate::{Exit, Failure};
 const MEASURED_WITHIN: Duration = Duration::from_millis(800);
 
 /// The status of the node at `socket`, with what the hosts have had left after this call began.
-pub fn fresh_status(socket: &Path) -> Result<WholeStatus, Failure> {
+pub fn fresh_status(socket: &Path) -> Result<Status, Failure> {
     std::thread::sleep(MEASURED_WITHIN);
-    ask_soon("what the hosts have left", || Client::connect(socket)?.whole_status())
+    ask_soon("what the hosts have left", || Client::connect(socket)?.status())
 }
 
 /// What the hosts in this `status` lack for the `work`. A host that is not heard lacks nothing: it waits for room when it returns.
-pub fn lacks(status: &WholeStatus, work: Work) -> Vec<Lack> {
+pub fn lacks(status: &Status, work: Work) -> Vec<Lack> {
     budget::lacks(&budget::hosts(&status.reports), work)
 }
 
@@ -43,7 +43,7 @@ pub fn refuse(what: &str, lacks: &[Lack]) -> Result<(), Failure> {
 
 /// The disk space that a further node of the machine of `config` needs at once. `None`: this host's node does not say.
 pub(crate) fn holdings_mib(config: &Config) -> Option<u64> {
-    let status = admin::client::whole_status(&config.admin.socket).ok()?;
+    let status = admin::client::status(&config.admin.socket).ok()?;
     let filled = budget::hosts(&status.reports)
         .iter()
         .map(|(_, it)| it.holdings.total())
@@ -56,7 +56,7 @@ pub(crate) fn holdings_mib(config: &Config) -> Option<u64> {
 }
 
 /// Refuses a command that waits for the guest, while the guest waits for room.
-pub fn needs_running_guest(status: &WholeStatus) -> Result<(), Failure> {
+pub fn needs_running_guest(status: &Status) -> Result<(), Failure> {
     let mut troubles = status.guest.iter().flat_map(|guest| &guest.troubles);
     match troubles.find(|it| matches!(it, GuestTrouble::Paused { .. })) {
         Some(pause) => Err(Failure::new(Exit::Temporary, pause.to_string(), pause.remedy())),

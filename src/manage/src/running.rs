@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use quorate_guest::state::DeviceConfig;
-use quorate_node::admin::{CheckpointStatus, Client, WholeStatus};
+use quorate_node::admin::{CheckpointStatus, Client, Status};
 
 use crate::Failure;
 
@@ -18,7 +18,7 @@ pub fn device_config(socket: &Path) -> Result<Option<DeviceConfig>, Failure> {
 }
 
 /// The newest confirmed checkpoint, and what it lacks.
-pub fn show_checkpoints(status: &WholeStatus) -> Option<String> {
+pub fn show_checkpoints(status: &Status) -> Option<String> {
     let Some(all) = status.checkpoints else {
         return status.checkpoint.map(show_checkpoint);
     };

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use machine::AGENT_PORT;
 use quorate_guest::state::{AgentView, TRIM, Trimmed};
-use quorate_node::admin::{Client, WholeStatus, client};
+use quorate_node::admin::{Client, Status, client};
 use quorate_protocol::log::Act;
 
 use crate::operator::OperatorKey;
@@ -14,7 +14,7 @@ use crate::{Exit, Failure};
 
 /// Returns the bytes that the guest's disks take on each host, before and after.
 pub fn trim(socket: &Path, operator: &OperatorKey, wait: Duration) -> Result<[u64; 2], Failure> {
-    let before = client::whole_status(socket)?;
+    let before = client::status(socket)?;
     let refuse = |exit, why: &str, fix: &str| Err(Failure::unchanged(exit, why, fix));
     let trims = match (&before.guest, agent(&before)) {
         (None, _) => {
@@ -43,11 +43,11 @@ pub fn trim(socket: &Path, operator: &OperatorKey, wait: Duration) -> Result<[u6
         .map(|mut signer| signer.sign(Act::Type { port, bytes }));
     Client::connect(socket)?.trim(order)?;
     let ended = poll(wait, || {
-        let status = client::whole_status(socket).ok()?;
+        let status = client::status(socket).ok()?;
         let trimmed = agent(&status).filter(|it| it.trims != trims)?.trimmed.clone()?;
         Some((trimmed, status))
     });
-    let written = |status: &WholeStatus| status.disks.iter().map(|disk| disk.written_bytes).sum();
+    let written = |status: &Status| status.disks.iter().map(|disk| disk.written_bytes).sum();
     match ended {
         Some((Trimmed::Bytes(_), after)) => Ok([written(&before), written(&after)]),
         Some((Trimmed::Failed(why), _)) => {
@@ -61,6 +61,6 @@ pub fn trim(socket: &Path, operator: &OperatorKey, wait: Duration) -> Result<[u6
     }
 }
 
-fn agent(status: &WholeStatus) -> Option<&AgentView> {
+fn agent(status: &Status) -> Option<&AgentView> {
     status.guest.as_ref()?.agent.as_ref()
 }

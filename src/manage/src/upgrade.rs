@@ -29,7 +29,7 @@ pub struct Upgrade {
 }
 
 fn status(socket: &Path) -> Result<UpgradeStatus, AdminError> {
-    Ok(Client::connect(socket)?.whole_status()?.upgrade)
+    Ok(Client::connect(socket)?.status()?.upgrade)
 }
 
 impl Upgrade {
@@ -146,7 +146,7 @@ impl Upgrade {
     }
 
     fn no_room(&self) -> Failure {
-        let status = Client::connect(&self.socket).and_then(Client::whole_status);
+        let status = Client::connect(&self.socket).and_then(Client::status);
         let lacks = status.map_or(Vec::new(), |status| crate::room::lacks(&status, Work::ShadowRun));
         let details = String::from_iter(lacks.iter().map(|lack| format!("; {lack}")));
         let what = format!(

@@ -70,7 +70,7 @@ impl HostCondition {
     #[must_use]
     pub fn of_all(health: &[HostHealth], reports: &[HostReport], standings: &[Standing]) -> Vec<HostCondition> {
         let mut hosts = Vec::from_iter(health.iter().filter_map(HostCondition::of));
-        // A member of release 0.3.0 has no monitor, and UDP may not pass.
+        // The monitors' datagrams may not pass a firewall.
         for HostReport { host, node, .. } in reports {
             if let Some(node) = node.as_ref().filter(|_| hosts.iter().all(|it| it.node != *host)) {
                 let vitals = Vitals {
@@ -88,12 +88,10 @@ impl HostCondition {
 
     /// `None`: it is not heard.
     fn of(health: &HostHealth) -> Option<HostCondition> {
-        let mut slow = HostVerdict::of(health).ailments;
-        slow.retain(|it| !matches!(it.part, Part::Clock | Part::Address)); // release 0.3.0 cannot read these
         Some(HostCondition {
             node: health.host.clone(),
             free_disk_bytes: health.vitals.as_ref()?.disk.free_bytes,
-            slow,
+            slow: HostVerdict::of(health).ailments,
         })
     }
 }

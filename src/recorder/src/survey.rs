@@ -6,7 +6,7 @@ use quorate_membership::report::{MemberState, NodeReport, NodeState, add_node};
 use quorate_membership::survey::Survey;
 use quorate_membership::tolerance::Tolerance;
 use quorate_node::admin::waits::waits_for;
-use quorate_node::admin::{Client, WholeStatus};
+use quorate_node::admin::{Client, Status};
 use quorate_store::etcd::reports::Paths;
 use quorate_store::recorders::Hosts;
 
@@ -18,7 +18,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 /// What one host sees.
 pub struct Seen {
     /// `None`: no node here answers.
-    pub status: Option<WholeStatus>,
+    pub status: Option<Status>,
     /// `None`: nobody has answered who could know.
     pub survey: Option<Survey>,
 }
@@ -27,7 +27,7 @@ impl Seen {
     /// What this host's node has heard in the last seconds. The members are asked only if it does not know.
     pub async fn lately(site: &Site, hosts: &Hosts) -> Seen {
         let status = status(site).await;
-        match status.as_ref().and_then(WholeStatus::survey) {
+        match status.as_ref().and_then(Status::survey) {
             Some(survey) => Seen {
                 status,
                 survey: Some(survey),
@@ -42,8 +42,8 @@ impl Seen {
         Seen::of(site, status(site).await, of_members)
     }
 
-    fn of(site: &Site, status: Option<WholeStatus>, of_members: Option<Survey>) -> Seen {
-        let of_node = status.as_ref().and_then(WholeStatus::survey);
+    fn of(site: &Site, status: Option<Status>, of_members: Option<Survey>) -> Seen {
+        let of_node = status.as_ref().and_then(Status::survey);
         // Until its restart, the node does not use the addresses in this host's files.
         let Some(mut asked) = of_members.filter(|_| !of_node.as_ref().is_some_and(Survey::has_moved_member)) else {
             return Seen {
@@ -101,8 +101,8 @@ impl Seen {
     }
 }
 
-async fn status(site: &Site) -> Option<WholeStatus> {
+async fn status(site: &Site) -> Option<Status> {
     let socket = site.node.as_ref()?.admin.socket.clone();
-    let asked = tokio::task::spawn_blocking(move || Client::connect(&socket)?.whole_status());
+    let asked = tokio::task::spawn_blocking(move || Client::connect(&socket)?.status());
     tokio::time::timeout(ANSWER_WITHIN, asked).await.ok()?.ok()?.ok()
 }

@@ -14,7 +14,7 @@ use quorate_manage::change::{Change, ChangeOptions};
 use quorate_manage::room;
 use quorate_membership::budget::{self, MEMORY_FLOOR, Work};
 use quorate_membership::report::{Resource, Resources, Stock};
-use quorate_node::admin::{Client, MemoryStatus, WholeStatus};
+use quorate_node::admin::{Client, MemoryStatus, Status};
 use quorate_protocol::log::{Act, Size};
 use quorate_protocol::replica::Room;
 use toml::Value;
@@ -54,7 +54,7 @@ pub(crate) struct SetArgs {
 
 pub(crate) fn set(arguments: &SetArgs, node_file: impl Fn() -> Result<PathBuf, Failure>) -> Result<(), Failure> {
     let socket = arguments.socket.path(|| Ok(Config::in_force(&node_file()?)?))?;
-    let status = Client::connect(&socket)?.whole_status()?;
+    let status = Client::connect(&socket)?.status()?;
     let plugs_ram = |mib: u32| {
         status
             .memory
@@ -117,7 +117,7 @@ fn mebibytes(text: &str) -> Result<u32, String> {
 }
 
 fn memory(socket: &Path) -> Result<MemoryStatus, Failure> {
-    let mut status = Client::connect(socket)?.whole_status()?;
+    let mut status = Client::connect(socket)?.status()?;
     status
         .memory
         .take()
@@ -125,12 +125,12 @@ fn memory(socket: &Path) -> Result<MemoryStatus, Failure> {
 }
 
 fn cpus(socket: &Path) -> Result<CpuCount, Failure> {
-    let status = Client::connect(socket)?.whole_status()?;
+    let status = Client::connect(socket)?.status()?;
     status.cpus.ok_or_else(|| cannot_change(&status, "vCPUs", "cpus_max"))
 }
 
 /// Why `status` says nothing of `what`, which the setting `key` lets change.
-fn cannot_change(status: &WholeStatus, what: &str, key: &str) -> Failure {
+fn cannot_change(status: &Status, what: &str, key: &str) -> Failure {
     match status.activity.as_str() {
         "off" => Failure::new(
             Exit::Temporary,

@@ -2,10 +2,10 @@
 
 use quorate_guest::state::{AgentView, FileSystem};
 use quorate_membership::report::GuestTrouble;
-use quorate_node::admin::WholeStatus;
+use quorate_node::admin::Status;
 
 /// What comes before all else.
-pub(super) fn headlines(status: &WholeStatus) -> String {
+pub(super) fn headlines(status: &Status) -> String {
     let troubles = status.guest.iter().flat_map(|guest| &guest.troubles);
     let mut lines = Vec::from_iter(troubles.map(|it| format!("{}: {it}\n  fix: {}\n", status.machine, it.remedy())));
     // A node of release 0.4.0 says no more.
@@ -20,7 +20,7 @@ pub(super) fn headlines(status: &WholeStatus) -> String {
     lines.concat()
 }
 
-pub(super) fn rows(status: &WholeStatus, row: &mut impl FnMut(&str, String)) {
+pub(super) fn rows(status: &Status, row: &mut impl FnMut(&str, String)) {
     let agent = status.guest.as_ref().and_then(|guest| guest.agent.as_ref());
     let of_agent = agent.iter().flat_map(|agent| &agent.addresses);
     let list = |addresses: Vec<&std::net::IpAddr>| Vec::from_iter(addresses.iter().map(ToString::to_string)).join(", ");

@@ -7,7 +7,7 @@ use quorate_membership::Host;
 use quorate_membership::change::{Facts, Node, Refusal};
 use quorate_membership::survey::Survey;
 use quorate_node::admin::Client;
-use quorate_node::admin::WholeStatus;
+use quorate_node::admin::Status;
 
 use super::Change;
 use super::minority;
@@ -21,7 +21,7 @@ fn members(change: &Change<'_>) -> Result<Option<Survey>, Failure> {
         };
         return survey::of_settled_members(url, &cluster.machine).map(Some);
     }
-    let heard = || match Client::connect(&change.socket).and_then(Client::whole_status) {
+    let heard = || match Client::connect(&change.socket).and_then(Client::status) {
         Ok(status) => status.survey().map(Some),
         Err(_) => Some(None),
     };
@@ -35,7 +35,7 @@ pub(super) fn witnesses(change: &Change<'_>) -> Vec<Host> {
 }
 
 /// `status`: of the node that the command talks to, if that still runs.
-pub(super) fn gather(change: &Change<'_>, status: Option<&WholeStatus>) -> Result<Facts, Failure> {
+pub(super) fn gather(change: &Change<'_>, status: Option<&Status>) -> Result<Facts, Failure> {
     let (cluster, survey) = (change.present.cluster()?, members(change)?);
     let (members, voters) = (
         || survey.iter().flat_map(Survey::members),

@@ -3,7 +3,7 @@
 use quorate_guest::files::disks;
 use quorate_guest::settings::Disk;
 use quorate_membership::budget::Work;
-use quorate_node::admin::WholeStatus;
+use quorate_node::admin::Status;
 
 use super::Change;
 use super::guest::Planned;
@@ -21,7 +21,7 @@ pub(crate) fn written_mib(disks: &[Disk]) -> u64 {
 }
 
 /// Refuses `planned` settings that the hosts in this `status` lack room for.
-pub(super) fn check(change: &Change<'_>, status: &WholeStatus, planned: &Planned) -> Result<(), Failure> {
+pub(super) fn check(change: &Change<'_>, status: &Status, planned: &Planned) -> Result<(), Failure> {
     let before = change.present.cluster()?;
     if change.arguments.force || before.has_guest_of(&planned.cluster) {
         return Ok(());

@@ -13,7 +13,7 @@ use quorate_guest::settings::{
     Cluster, Config, Difference, Hardware, Revised, SharedSettings, all_external, by_hash, hash_in,
 };
 use quorate_guest::state::{DeviceConfig, DeviceConfigError, NetworkConfig};
-use quorate_node::admin::{Client, WholeStatus};
+use quorate_node::admin::{Client, Status};
 use quorate_node::lan::{Floating, floating};
 use quorate_protocol::log::EncodedDeviceConfig;
 use toml::Value;
@@ -67,7 +67,7 @@ pub(super) struct Planned {
 /// A relative path in `wanted` is one from `directory`, unless the settings in force have it.
 pub fn plan(
     change: &Change<'_>,
-    (socket, status): (&Path, &WholeStatus),
+    (socket, status): (&Path, &Status),
     mut wanted: SharedSettings,
     directory: &Path,
 ) -> Result<Planned, Failure> {
@@ -123,7 +123,7 @@ pub fn plan(
 /// Compares the guest of the `planned` settings with that of the log. `before`: the settings that the node runs with.
 fn plan_devices(
     change: &Change<'_>,
-    (socket, status): (&Path, &WholeStatus),
+    (socket, status): (&Path, &Status),
     (before, present): (&Cluster, Option<DeviceConfig>),
     (has_same_keys, has_edits): (bool, bool),
     planned: &mut Planned,
@@ -360,7 +360,7 @@ fn lacks_checkpoints(before: &Cluster, after: &Cluster) -> Option<Failure> {
 fn refusal(
     change: &Change<'_>,
     planned: &Planned,
-    (socket, status): (&Path, &WholeStatus),
+    (socket, status): (&Path, &Status),
     (why, lost): (&DeviceConfigError, &[String]),
 ) -> Result<Option<Failure>, Failure> {
     let refuse = |exit, what: String, fix: &str| Ok(Some(Failure::unchanged(exit, what, fix)));
@@ -439,7 +439,7 @@ impl Host {
 
     /// Lets the nodes get the files of `planned`: the new ones, and those that the store has lost by a move or a recovery. The files stay
     /// while the returned locks are held. Nodes of release 0.2.0, which the `status` shows, look only in the store.
-    pub(super) fn send(&self, planned: &Planned, status: &WholeStatus) -> Result<Vec<File>, Failure> {
+    pub(super) fn send(&self, planned: &Planned, status: &Status) -> Result<Vec<File>, Failure> {
         let (runtime, directory, mut locks) = (runtime()?, self.config.logged_settings().fetched(), Vec::new());
         for hash in planned.settings.hashes() {
             if !quorate_host::build::is_before_0_3(&status.version) {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_membership::change::{Majority, majority};
-use quorate_node::admin::{NodeState, WholeStatus};
+use quorate_node::admin::{NodeState, Status};
 
 use super::MOST_ANSWER_WITHIN;
 use crate::waiting::poll;
@@ -15,10 +15,10 @@ const LOST_WITHIN: Duration = Duration::from_secs(10);
 /// The status of this host's node, as soon as that shows whether most nodes follow the log. A node that `is_gone` does not count.
 /// `ask` gives `None` if this host's node does not answer.
 pub(super) fn known(
-    ask: impl Fn() -> Option<WholeStatus>,
+    ask: impl Fn() -> Option<Status>,
     is_gone: impl Fn(&str) -> bool,
-) -> Result<Option<WholeStatus>, Failure> {
-    let judge = |status: &Option<WholeStatus>| match status {
+) -> Result<Option<Status>, Failure> {
+    let judge = |status: &Option<Status>| match status {
         Some(status) if status.store_available && !is_gone(&status.node) => {
             let state = |name: &str, state| if is_gone(name) { NodeState::Lost } else { state };
             let others = status.nodes.iter().filter(|it| it.node != status.node);

@@ -19,9 +19,7 @@ use std::time::{Duration, Instant};
 
 use quorate_guest::settings::APPROVAL;
 use quorate_guest::settings::{Cluster, Config, Difference, Files, ROOT_PUB, Revised, SharedSettings};
-use quorate_node::admin::{
-    self, AdminError, Client, Process, ProposalStatus, SettingsStatus, TriedStatus, WholeStatus,
-};
+use quorate_node::admin::{self, AdminError, Client, Process, ProposalStatus, SettingsStatus, Status, TriedStatus};
 use quorate_protocol::log::{Act, EncodedDeviceConfig, Finding, Index, Proposal, Step};
 use serde::Serialize;
 
@@ -173,8 +171,8 @@ impl<'a> Change<'a> {
         self.host.as_ref().ok_or_else(|| Failure::new(Exit::Usage, what, fix))
     }
 
-    pub fn status(&self) -> Result<WholeStatus, Failure> {
-        Ok(admin::client::whole_status(&self.socket)?)
+    pub fn status(&self) -> Result<Status, Failure> {
+        Ok(admin::client::status(&self.socket)?)
     }
 
     /// Reports a step, unless the change is quiet.
@@ -463,7 +461,7 @@ impl<'a> Change<'a> {
             ));
         }
         let checked = || {
-            let status = match admin::client::whole_status(&self.socket) {
+            let status = match admin::client::status(&self.socket) {
                 Ok(status) => status,
                 Err(error) => return self.if_removed(&error).map(Err),
             };
@@ -523,21 +521,19 @@ impl<'a> Change<'a> {
     fn adopt(&self, since: Index, ends: bool) -> Result<u64, Failure> {
         self.order(Step::Adopt { since })?;
         let mut ordered_at = Instant::now();
-        let is_adopted = || match admin::client::whole_status(&self.socket) {
+        let is_adopted = || match admin::client::status(&self.socket) {
             Err(AdminError::NotRunning(_)) if ends && self.is_own_removed() != Some(false) => {
                 let kept = self.host.as_ref().and_then(|host| Config::at_start(&host.file).ok());
                 Some(Ok(kept
                     .map_or(since, |config| config.cluster.revised_at().max(since))
                     .0))
             }
-            Ok(WholeStatus { upgrade, .. })
-                if upgrade.trial.as_ref().is_some_and(|proposed| proposed.since == since.0) =>
-            {
+            Ok(Status { upgrade, .. }) if upgrade.trial.as_ref().is_some_and(|proposed| proposed.since == since.0) => {
                 let is_due = ordered_at.elapsed() > REPEAT_AFTER;
                 is_due.then(|| ordered_at = Instant::now())?;
                 self.order(Step::Adopt { since }).err().map(Err)
             }
-            Ok(WholeStatus { upgrade, .. }) if matches!(upgrade.process, Process::Running | Process::StandsIn) => {
+            Ok(Status { upgrade, .. }) if matches!(upgrade.process, Process::Running | Process::StandsIn) => {
                 let entry = Client::connect(&self.socket).and_then(Client::settings).ok()?.revision;
                 let lost = || {
                     Failure::unchanged(
@@ -568,6 +564,6 @@ pub fn show(changes: &[Difference]) -> String {
 }
 
 /// Whether enough nodes check proposals for a change.
-fn most_follow(status: &WholeStatus) -> bool {
+fn most_follow(status: &Status) -> bool {
     2 * status.nodes.iter().filter(|node| node.state.follows()).count() > status.nodes.len()
 }

@@ -453,7 +453,7 @@ fn add_key(
     id: NodeId,
     key: PublicKey,
 ) -> Result<String, Failure> {
-    let status = majority::known(|| admin::client::whole_status(&config.admin.socket).ok(), |_| false)?;
+    let status = majority::known(|| admin::client::status(&config.admin.socket).ok(), |_| false)?;
     let most_listen = || 2 * listening(config).count() > config.cluster.current_nodes().count();
     if status.is_none() && config.settings_from_log && most_listen() {
         let why = "this host's node does not answer, so the others would not learn the new key";

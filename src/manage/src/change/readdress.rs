@@ -80,7 +80,7 @@ fn gather(site: &Site, moving: Vec<String>) -> Result<Facts, Failure> {
     let is_gone = |name: &str| moving.iter().any(|it| it == name) && is_down(survey.as_ref(), name);
     let ask = || {
         let socket = &site.node.as_ref()?.admin.socket;
-        let answer = || admin::client::whole_status(socket).ok();
+        let answer = || admin::client::status(socket).ok();
         let is_awaited = || waits_for(socket).is_some() && !is_down(survey.as_ref(), &site.host);
         poll(RETURNS_WITHIN, || {
             answer().map(Some).or_else(|| (!is_awaited()).then_some(None))

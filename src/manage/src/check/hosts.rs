@@ -2,12 +2,12 @@
 
 use quorate_membership::health::{Ailment, HostHealth};
 use quorate_membership::survey::Survey;
-use quorate_node::admin::{NodeState, WholeStatus};
+use quorate_node::admin::{NodeState, Status};
 use quorate_node::load::HostWrites;
 use quorate_store::{Finding, Verdict};
 
 /// `status`: of this host's node.
-pub(super) fn health(survey: &Survey, status: Option<&WholeStatus>) -> Vec<Finding> {
+pub(super) fn health(survey: &Survey, status: Option<&Status>) -> Vec<Finding> {
     let (hosts, mut findings) = (&survey.health, Vec::new());
     let answers = |name: &str| match survey.member(name) {
         Some(member) => member.state.is_up(),
@@ -56,7 +56,7 @@ fn wear(HostWrites { host, rate }: HostWrites) -> Option<Finding> {
     Some(Finding::new(&about, rate.to_string(), verdict, remedy))
 }
 
-fn falls_behind(status: &WholeStatus) -> bool {
+fn falls_behind(status: &Status) -> bool {
     let age_ms = status.checkpoint.and_then(|it| it.age_ms).unwrap_or(0);
     // It has missed two checkpoints.
     let is_late = status

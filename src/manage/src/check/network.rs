@@ -8,7 +8,7 @@ use crate::install::USER;
 use netbridge::LinkWatch;
 use nix::unistd::{Uid, User};
 use quorate_guest::settings::{Config, Mode, routed_prefix};
-use quorate_node::admin::WholeStatus;
+use quorate_node::admin::Status;
 use quorate_node::lan;
 use quorate_store::{Finding, Verdict};
 
@@ -47,7 +47,7 @@ pub(super) fn interfaces(config: &Config) -> Vec<Finding> {
 }
 
 /// How clients find this host, and how their packets get from there to the guest.
-pub(super) fn ways_to_guest(config: &Config, status: Option<&WholeStatus>) -> Vec<Finding> {
+pub(super) fn ways_to_guest(config: &Config, status: Option<&Status>) -> Vec<Finding> {
     let machine = &config.cluster.machine;
     let (mut findings, floating) = (Vec::new(), lan::floating(config));
     for (nic, nat) in config.cluster.translated() {

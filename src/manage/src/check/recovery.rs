@@ -7,12 +7,12 @@ use crate::waiting::runtime;
 use quorate_guest::copy::{Directory, Reached, holders};
 use quorate_guest::recovery::{self, Found};
 use quorate_guest::settings::Config;
-use quorate_node::admin::WholeStatus;
+use quorate_node::admin::Status;
 use quorate_store::{AnyLog, Finding, Verdict};
 
 use crate::running::show_checkpoints;
 
-pub(super) fn checkpoint(status: &WholeStatus) -> Option<Finding> {
+pub(super) fn checkpoint(status: &Status) -> Option<Finding> {
     let verdict = match status.checkpoints?.is_overdue() {
         true => Verdict::Wrong,
         false => Verdict::Good,
@@ -32,7 +32,7 @@ pub(super) fn no_checkpoints(config: &Config) -> Option<Finding> {
         .then(|| Finding::new("checkpoint", found, Verdict::Look, remedy))
 }
 
-pub(super) fn copy(status: &WholeStatus) -> Option<Finding> {
+pub(super) fn copy(status: &Status) -> Option<Finding> {
     let remedy = "start the other hosts, so that the damage is repaired from their copies, or run `quorate backup mend`. The state_dir needs free space on a healthy disk; see docs/how-to/damage.md";
     Some(Finding::new("copy", status.copy_fault.clone()?, Verdict::Wrong, remedy))
 }

@@ -5,12 +5,12 @@ use std::net::IpAddr;
 use netbridge::LinkWatch;
 use netbridge::lan::Lan;
 use quorate_guest::settings::{Config, Tap};
-use quorate_node::admin::WholeStatus;
+use quorate_node::admin::Status;
 use quorate_node::lan::{Floating, bridge_of};
 use quorate_store::{Finding, Verdict};
 
 /// Asks the network who has a floating `address`. A host does not hear its own answer.
-pub(super) fn floating(config: &Config, floating: &Floating, address: IpAddr, status: Option<&WholeStatus>) -> Finding {
+pub(super) fn floating(config: &Config, floating: &Floating, address: IpAddr, status: Option<&Status>) -> Finding {
     let machine = &config.cluster.machine;
     let (about, interface) = (format!("floating address {address}"), &floating.interface);
     let found = |found: String, verdict, remedy| Finding::new(&about, found, verdict, remedy);

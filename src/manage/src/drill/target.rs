@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use nat::Protocol;
 use netbridge::ping::Ping;
 use quorate_guest::settings::Config;
-use quorate_node::admin::WholeStatus;
+use quorate_node::admin::Status;
 use quorate_node::lan::{external, floating};
 use quorate_protocol::replica::Readiness;
 use quorate_root::routes;
@@ -33,7 +33,7 @@ impl Target {
     /// `bridged`: the guest's addresses on its bridged NICs.
     pub(super) fn find(
         arguments: &Options,
-        (config, status): (&Config, &WholeStatus),
+        (config, status): (&Config, &Status),
         bridged: &[Ipv4Addr],
     ) -> Result<Target, Failure> {
         let mut tried = Vec::new();
@@ -61,7 +61,7 @@ impl Target {
         self.pinger.has_answer_after(begun)
     }
 
-    fn start(to: IpAddr, port: Option<u16>, config: &Config, status: &WholeStatus) -> io::Result<Target> {
+    fn start(to: IpAddr, port: Option<u16>, config: &Config, status: &Status) -> io::Result<Target> {
         let floating = floating(config).into_iter();
         let mut floating = floating.filter(|it| it.claim.addresses.contains(&to));
         let on_switch = floating.next().map(|it| it.interface.name);
@@ -88,13 +88,13 @@ impl Target {
     }
 
     /// Follows the `status` of this host's node.
-    pub(super) fn follow(&self, status: &WholeStatus) {
+    pub(super) fn follow(&self, status: &Status) {
         self.pinger.go_outside(!takes_pings(status, self.floats));
     }
 }
 
 /// Whether this host's own node does.
-fn takes_pings(status: &WholeStatus, floats: bool) -> bool {
+fn takes_pings(status: &Status, floats: bool) -> bool {
     status.readiness == Readiness::Ready && (!floats || status.speaker.as_ref() == Some(&status.node))
 }
 

@@ -61,7 +61,7 @@ impl Own<'_> {
 
     /// The nodes from which this one hears now. The link to a host that has just been cut off still counts as up.
     fn heard(&self) -> Vec<PeerStatus> {
-        let look = || admin::client::whole_status(&self.config.admin.socket).map_or(Vec::new(), |status| status.peers);
+        let look = || admin::client::status(&self.config.admin.socket).map_or(Vec::new(), |status| status.peers);
         let (before, begun) = (look(), Instant::now());
         loop {
             let mut now = look();

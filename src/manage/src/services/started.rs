@@ -87,7 +87,7 @@ fn silence(site: &Site, service: Service) -> Result<Option<Silence>, Failure> {
     if let Some(config) = site.node.as_ref().filter(|_| service != MEMBER) {
         let socket = &config.admin.socket;
         let awaited = || waits_for(socket).unwrap_or_else(|| "it does not answer".to_owned());
-        return Ok(admin::client::whole_status(socket)
+        return Ok(admin::client::status(socket)
             .is_err()
             .then(|| Silence::Waits(awaited())));
     }

@@ -12,7 +12,6 @@ use quorate_protocol::log::{Button, EncodedDeviceConfig, Order, Size, SnapshotCo
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::WholeStatus;
 use super::drill::{Consent, DrillRequest};
 use super::request::Request;
 use super::{AdminError, Authority, DigestAt, MoveChecks, Readmitted, Reply, Status};
@@ -28,14 +27,6 @@ const REPLY_MAX: Duration = Duration::from_secs(10);
 /// See [`Client::status`].
 pub fn status(path: &Path) -> Result<Status, AdminError> {
     Client::connect(path)?.status()
-}
-
-/// The same with all that the node knows.
-///
-/// # Errors
-/// See [`Client::status`].
-pub fn whole_status(path: &Path) -> Result<WholeStatus, AdminError> {
-    Client::connect(path)?.whole_status()
 }
 
 /// Its machine's digest, see [`Client::digest`].
@@ -82,15 +73,6 @@ impl Client {
         self.ask(&Request::Status {})
     }
 
-    /// The same with all that the node knows.
-    ///
-    /// # Errors
-    /// See [`Client::status`].
-    pub fn whole_status(mut self) -> Result<WholeStatus, AdminError> {
-        let answer: serde_json::Value = self.ask(&Request::Status {})?;
-        WholeStatus::read(&answer).map_err(|error| AdminError::Malformed(error.to_string()))
-    }
-
     /// Whether the node's version can give NICs ports. They came with the probes.
     ///
     /// # Errors
@@ -124,10 +106,6 @@ impl Client {
     /// See [`Client::status`].
     pub fn device_config(mut self) -> Result<Option<EncodedDeviceConfig>, AdminError> {
         self.ask(&Request::Outline {})
-    }
-
-    pub fn outline(self) -> Result<Option<EncodedDeviceConfig>, AdminError> {
-        self.device_config()
     }
 
     /// Presses a button of the board. `order`: the same, signed by an operator, if there are any.

@@ -20,7 +20,6 @@ mod request;
 mod server;
 mod settings;
 mod status;
-mod successor;
 mod upgrade;
 pub mod waits;
 
@@ -45,12 +44,8 @@ pub use quorate_membership::report::NodeState;
 pub use request::Request;
 pub use server::AdminServer;
 pub use settings::SettingsStatus;
-pub use status::Status;
-pub use status::{PERCENTILE_SAMPLES, WholeStatus};
+pub use status::{PERCENTILE_SAMPLES, Status};
 pub use upgrade::{Process, ProposalStatus, TriedStatus, UpgradeStatus};
-
-// Names of release 0.2.0.
-pub use ProposalStatus as TrialStatus;
 
 use quorate_protocol::log::moving::MoveNotice;
 use quorate_protocol::log::{Index, Order, Payload};
@@ -64,15 +59,6 @@ pub const CONSOLE_PORT: u8 = 0;
 pub trait AdminBackend: Send + Sync + 'static {
     /// How the node is.
     fn status(&self) -> impl Future<Output = Result<Status, Refusal>> + Send;
-    /// The same with all that it knows.
-    fn whole_status(&self) -> impl Future<Output = Result<WholeStatus, Refusal>> + Send {
-        async {
-            Ok(WholeStatus {
-                waits: waits::said(),
-                ..self.status().await?.into()
-            })
-        }
-    }
     /// The directory of this host's recorder.
     fn recorder(&self) -> Option<&quorate_host::recorder::Directory> {
         None

@@ -112,13 +112,22 @@ pub enum Request {
         notice: Box<MoveNotice>,
     },
     /// See [`AdminBackend::checkpoint`](super::AdminBackend::checkpoint).
-    Checkpoint { always: bool },
+    Checkpoint {
+        /// Ask for one even if a backup need not wait for it.
+        always: bool,
+    },
     /// Let the guest's agent trim its file systems: answered by `null`. The status shows when that is done.
-    Trim { order: Option<Box<Order>> },
+    Trim {
+        /// Signed by an operator, if there are any.
+        order: Option<Box<Order>>,
+    },
     /// Ask all nodes for a round of a drill: answered by [`Consent`](super::drill::Consent).
     Drill {
+        /// Tells this drill from others.
         drill: u64,
+        /// The round.
         number: u32,
+        /// The node that is taken out, if any.
         node: Option<String>,
     },
 }

@@ -151,7 +151,7 @@ async fn answer<B: AdminBackend>(stream: UnixStream, backend: &B) -> io::Result<
         }
     };
     match request {
-        Request::Status {} => reply(stream.get_mut(), backend.whole_status().await).await,
+        Request::Status {} => reply(stream.get_mut(), backend.status().await.map(super::Status::into_answer)).await,
         Request::Checkpoint { always } => reply(stream.get_mut(), backend.checkpoint(always).await).await,
         Request::Drill { drill, number, node } => {
             reply(

@@ -134,7 +134,10 @@ fn read_exactly(stream: &mut Stream, length: usize) -> Vec<u8> {
 fn requests_are_answered() {
     with_server(|path, _| {
         let client = || Client::connect(path).expect("served");
-        assert_eq!(client().status().expect("a status"), status());
+        assert_eq!(
+            serde_json::json!(client().status().expect("a status")),
+            serde_json::json!(status())
+        );
         assert_eq!(client().digest(None).expect("a digest").index, 8);
         assert_eq!(client().digest(Some(3)).expect("a digest").index, 3);
         let refused = client().digest(Some(9)).expect_err("not applied");

@@ -60,7 +60,7 @@ pub(crate) fn say(what: &str) {
     }
 }
 
-pub(super) fn said() -> Option<String> {
+pub(crate) fn said() -> Option<String> {
     Some(file().as_ref()?.1.clone())
 }
 

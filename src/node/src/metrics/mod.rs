@@ -15,7 +15,7 @@ use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Registry, Unit};
 use quorate_history::request::State;
 
-use crate::admin::WholeStatus;
+use crate::admin::Status;
 
 /// From a tenth of a millisecond to 3 s.
 const BUCKETS: (f64, f64, u16) = (0.0001, 2.0, 16);
@@ -49,7 +49,7 @@ pub fn observe(histogram: &Histogram, ns: u64) {
 }
 
 /// All metrics in the text format of OpenMetrics 1.0.
-fn text(status: WholeStatus, recorded: Option<State>, durations: &Durations) -> String {
+fn text(status: Status, recorded: Option<State>, durations: &Durations) -> String {
     let labels = [
         ("machine".into(), status.machine.clone().into()),
         ("node".into(), status.node.clone().into()),
@@ -80,7 +80,7 @@ mod tests {
 
     #[test]
     fn alerts_and_dashboard_use_metrics_that_there_are() {
-        let mut status = crate::admin::test::status();
+        let mut status = crate::admin::test::status().with_own_report();
         status.checkpoint = Some(CheckpointStatus {
             index: 4,
             age_ms: Some(9),

@@ -18,7 +18,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::{Durations, text};
-use crate::admin::{AdminBackend, NodeState, Service, WholeStatus, ask_recorder};
+use crate::admin::{AdminBackend, NodeState, Service, Status, ask_recorder};
 
 /// Monitoring systems at the same time; the others wait.
 const CLIENTS_MAX: usize = 64;
@@ -84,7 +84,7 @@ async fn answer(
     if !matches!(*method, Method::GET | Method::HEAD) {
         return response(StatusCode::METHOD_NOT_ALLOWED, PLAIN, "use GET\n".into());
     }
-    let Ok(Ok(status)) = timeout(ANSWER_MAX, backend.whole_status()).await else {
+    let Ok(Ok(status)) = timeout(ANSWER_MAX, backend.status()).await else {
         return response(
             StatusCode::SERVICE_UNAVAILABLE,
             PLAIN,
@@ -102,7 +102,7 @@ async fn answer(
 }
 
 /// Whether the world should send here.
-fn readiness(status: &WholeStatus) -> Response<Full<Bytes>> {
+fn readiness(status: &Status) -> Response<Full<Bytes>> {
     let state = match (status.readiness, status.service) {
         (Readiness::Ready, Service::In) => return response(StatusCode::OK, PLAIN, "ready\n".into()),
         (readiness, Service::In) => readiness.into(),

@@ -1,4 +1,4 @@
-//! A [`WholeStatus`] as metrics.
+//! A [`Status`] as metrics.
 
 use std::fmt;
 
@@ -11,11 +11,11 @@ use quorate_membership::health::{Fitness, HostHealth, Part};
 use quorate_protocol::replica::Readiness;
 use quorate_store::etcd::status::{MemberState, MemberStatus};
 
-use crate::admin::{DigestVerdict, DiskStatus, NodeRole, NodeState, Service, WholeStatus};
+use crate::admin::{DigestVerdict, DiskStatus, NodeRole, NodeState, Service, Status};
 
 /// What one request for metrics read.
 #[derive(Debug)]
-pub(super) struct Collected(pub(super) WholeStatus);
+pub(super) struct Collected(pub(super) Status);
 
 /// What this host's recorder has answered.
 #[derive(Debug)]
@@ -199,7 +199,7 @@ impl Collected {
     }
 
     fn hosts(&self, to: &mut DescriptorEncoder) -> fmt::Result {
-        let Collected(WholeStatus { health, paths, .. }) = self;
+        let Collected(Status { health, paths, .. }) = self;
         let each = |value: fn(&HostHealth) -> Option<f64>| {
             health
                 .iter()

@@ -22,13 +22,13 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{sleep, timeout};
 use tracing::{error, info, warn};
 
-use super::overview::{peers, whole_status};
+use super::overview::{peers, status};
 use super::{Node, NodeError, Stop, flows, web};
 use crate::admin::drill::{Consent, DrillRequest};
 use crate::admin::probes::Probes;
 use crate::admin::{
     AdminBackend, AdminServer, Authority, CONSOLE_PORT, DigestAt, Feed, FlowStatus, MoveChecks, Readmitted, Refusal,
-    SettingsStatus, Speaking, Status, WholeStatus,
+    SettingsStatus, Speaking, Status,
 };
 use crate::metrics::{self, Durations};
 use crate::node::capture::Capture;
@@ -50,7 +50,7 @@ const OFFER_EVERY: Duration = Duration::from_millis(10);
 
 /// A request on its way to the main loop.
 pub(super) enum Call {
-    Status(oneshot::Sender<WholeStatus>),
+    Status(oneshot::Sender<Status>),
     Digest(Option<Index>, oneshot::Sender<Result<StateDigest, DigestError>>),
     Flows(Option<(u8, u64)>, oneshot::Sender<Vec<FlowStatus>>),
     Operators(oneshot::Sender<Authority>),
@@ -123,10 +123,6 @@ pub(super) fn stopping() -> Refusal {
 
 impl AdminBackend for Backend {
     async fn status(&self) -> Result<Status, Refusal> {
-        self.whole_status().await.map(Status::from)
-    }
-
-    async fn whole_status(&self) -> Result<WholeStatus, Refusal> {
         let (reply, answer) = oneshot::channel();
         self.call(Call::Status(reply)).await?;
         answer.await.map_err(|_| stopping())
@@ -385,7 +381,7 @@ impl Admin {
 /// Carry out a call; the event it becomes, if it changes anything.
 pub(super) fn answer<L: Log + Store + Heartbeats>(node: &mut Node<L>, call: Call) -> Result<Option<Event>, Stop> {
     match call {
-        Call::Status(reply) => drop(reply.send(whole_status(node))), // the client hung up: nobody to tell
+        Call::Status(reply) => drop(reply.send(status(node))), // the client hung up: nobody to tell
         Call::Digest(at, reply) => node.executor.command(Command::Digest { at, reply })?,
         Call::Flows(after, reply) => flows::list(node, after, reply)?,
         Call::Snapshots(reply) => {

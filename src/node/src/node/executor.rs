@@ -38,9 +38,6 @@ pub(super) use messages::Compared;
 pub(super) use outer::{GuestProcess, InExecutor, Notice};
 pub use {inner::main, outer::launch::use_processes};
 
-// Names of release 0.1.0.
-pub use RunningGuest as Warm;
-
 /// Where a digest goes. The client may have hung up: then there is nobody to tell.
 type DigestReply = oneshot::Sender<Result<StateDigest, DigestError>>;
 

@@ -102,9 +102,6 @@ pub use snapshot_times::snapshot_times_file;
 pub use upgrade::Launch;
 pub use watched::HANGS_AFTER;
 
-// Names of release 0.1.0.
-pub use scheduling as courtesy;
-
 /// After so long without an input for the guest, the loop looks around less often.
 const QUIET_AFTER: Duration = Duration::from_secs(1);
 /// A loop that is later than this was held up, in nanoseconds. Shorter delays are usual, and count for a sequencer's silence.

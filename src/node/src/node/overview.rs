@@ -12,14 +12,14 @@ use super::statistics::Statistics;
 use super::{Node, build};
 use crate::admin::{
     CheckpointStatus, DigestVerdict, EvictedNode, HostStatus, MemoryStatus, NodeRole, NodeState, NodeStatus,
-    PeerStatus, SnapshotStatus, StoppedMachine, WholeStatus, unword,
+    PeerStatus, SnapshotStatus, Status, StoppedMachine, unword,
 };
 use crate::load::HostCondition;
 
 const ADDRESSES_MAX: usize = 32;
 const NS_PER_MS: u64 = 1_000_000;
 
-pub(super) fn whole_status<L: Log>(node: &Node<L>) -> WholeStatus {
+pub(super) fn status<L: Log>(node: &Node<L>) -> Status {
     let config = node.admin.config();
     let external = (0..config.taps.len()).flat_map(|nic| crate::lan::external(config, nic));
     let bridged = node
@@ -28,8 +28,8 @@ pub(super) fn whole_status<L: Log>(node: &Node<L>) -> WholeStatus {
         .flat_map(|wire| wire.ingress().addresses())
         .map(Into::into);
     let reports = node.reports();
-    let (own, guest) = (status(node, &reports), node.guest_view());
-    let mut whole = WholeStatus {
+    let (own, guest) = (without_hosts(node, &reports), node.guest_view());
+    let mut status = Status {
         paths: node.paths(),
         health: node.hosts.health.clone(),
         reports,
@@ -40,16 +40,15 @@ pub(super) fn whole_status<L: Log>(node: &Node<L>) -> WholeStatus {
         ..own
     };
     let mut standings = Vec::new();
-    if let Some(survey) = whole.survey() {
-        whole.store_members = MemberStatus::all_of(&survey);
-        (whole.health, standings) = (survey.health, survey.standings);
+    if let Some(survey) = status.survey() {
+        status.store_members = MemberStatus::all_of(&survey);
+        (status.health, standings) = (survey.health, survey.standings);
     }
-    whole.hosts = HostCondition::of_all(&whole.health, &whole.reports, &standings);
-    whole
+    status.hosts = HostCondition::of_all(&status.health, &status.reports, &standings);
+    status
 }
 
-/// Without the hosts.
-fn status<L: Log>(node: &Node<L>, reports: &[HostReport]) -> WholeStatus {
+fn without_hosts<L: Log>(node: &Node<L>, reports: &[HostReport]) -> Status {
     let (config, statistics) = (node.admin.config(), &node.statistics);
     let name = |id| config.cluster.name_of(id).into_owned();
     let role = node.replica.role();
@@ -61,7 +60,7 @@ fn status<L: Log>(node: &Node<L>, reports: &[HostReport]) -> WholeStatus {
     let operators = node.replica.cluster_state().operators().in_force().iter();
     let lag_ns = statistics.committed_time.0.saturating_sub(statistics.time.0);
     let crash = node.executor.meter.get().crashes.crash().map(str::to_owned);
-    WholeStatus {
+    Status {
         machine: config.cluster.machine.clone(),
         node: config.node.clone(),
         version: build::name().into(),
@@ -115,7 +114,7 @@ fn status<L: Log>(node: &Node<L>, reports: &[HostReport]) -> WholeStatus {
         digest: None,
         store: config.cluster.store.to_string(),
         store_available: statistics.is_store_available(),
-        ..WholeStatus::default()
+        ..Status::default()
     }
 }
 

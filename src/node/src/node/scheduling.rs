@@ -23,9 +23,6 @@ use thread_priority::{
     thread_native_id, thread_schedule_policy_param,
 };
 
-// Names of release 0.1.0.
-pub use ExecutorPriority as Polite;
-
 /// By how much a thread that works in the background for good is nicer than the others.
 const NICER: i32 = 10;
 /// What only who may raise priorities can be (setpriority(2)); the library asks for it, too.

@@ -443,7 +443,6 @@ async fn serve(shared: &Shared, channel: Channel, hello: &Hello, events: &mpsc::
         horizons: shared.horizons.clone(),
     };
     let (link, inbox) = Link::new(channel, hello.incarnation, ends);
-    link.newest().reads_node_reports = hello.version == env!("CARGO_PKG_VERSION");
     let link = Arc::new(link);
     let mine = {
         let mut slot = peer.slot();

@@ -79,8 +79,6 @@ pub(crate) struct Newest {
     pub report: Option<Arc<Report>>,
     pub stance: Stance,
     pub node_report: Option<(std::time::Instant, Arc<NodeReport>)>,
-    /// It runs this version. Release 0.4.0 would end the link at a node's report, in the moment of an upgrade's cutover.
-    pub reads_node_reports: bool,
 }
 
 /// What all links to one peer have in common.

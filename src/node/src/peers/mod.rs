@@ -160,11 +160,7 @@ impl PeersHandle {
     /// Like [`PeersHandle::broadcast_report`]. For a node that it `is_padded` for, the report fills a packet of full size.
     pub(crate) fn broadcast_node_report(&self, report: &NodeReport, is_padded: impl Fn(NodeId) -> bool) {
         for (node, _) in &self.shared.config.nodes {
-            if self
-                .shared
-                .newest(*node)
-                .is_some_and(|newest| newest.reads_node_reports)
-            {
+            if self.shared.newest(*node).is_some() {
                 let bytes = if is_padded(*node) { LARGE_BYTES_MAX } else { 0 };
                 self.shared.send(*node, &Frame::of_node_report(report, bytes));
             }

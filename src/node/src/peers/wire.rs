@@ -34,8 +34,6 @@ const REPORT: u8 = 0x7f;
 const STANCE: u8 = 0x7e;
 const NODE_REPORT: u8 = 0x7c;
 const HORIZON: u8 = 0x7b;
-/// Only release 0.4.0 sends this, in the place of a node's report.
-const RETIRED: u8 = 0x7d;
 /// A report of eight NICs and 64 nodes has a quarter of this.
 const REPORT_BYTES_MAX: usize = 4096;
 /// That of 64 nodes with long names, and of all snapshots, has less.
@@ -201,7 +199,6 @@ impl Opener {
             [NODE_REPORT, json @ ..] if json.len() <= NODE_REPORT_BYTES_MAX => {
                 Ok(Received::NodeReport(serde_json::from_slice(json).ok()))
             }
-            [RETIRED, ..] => Ok(Received::NodeReport(None)),
             [STANCE, stance @ ..] => decode(stance).map(Received::Stance),
             [HORIZON, horizon @ ..] => decode(horizon).map(Received::Horizon),
             _ => decode(body).map(Received::Message),

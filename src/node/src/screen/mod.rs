@@ -24,7 +24,6 @@ mod session;
 mod test;
 
 pub use frame_capture::FrameCapture;
-pub use frame_capture::FrameCapture as Camera;
 pub use png::png;
 pub use relay::relay;
 pub use seats::Seats;

@@ -15,7 +15,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 use super::socket::{End, Socket};
 use super::transcript::Piece;
 use super::{Host, Site, Standing};
-use crate::admin::WholeStatus;
+use crate::admin::Status;
 use crate::admin::{CheckpointStatus, NodeState, Refusal};
 use crate::screen::Seats;
 
@@ -66,7 +66,7 @@ pub(super) async fn serve<H: Host>(socket: &mut Socket, pass: &Pass, site: &Site
             _ = reports.tick() => {
                 seen = seen.map(|seen| site.transcript.skip_silence(seen));
                 let Standing { anchor, sessions, .. } = site.host.standing(pass.id()).await?;
-                let status = overview(&site.host.whole_status().await?, rights);
+                let status = overview(&site.host.status().await?, rights);
                 let samples = if rights.graphs { site.host.history(sampled_s).await? } else { Vec::new() };
                 sampled_s = samples.last().map_or(sampled_s, |sample| sample.at_s);
                 let snapshots = if rights.snapshots { site.host.snapshots().await.ok() } else { None };
@@ -117,7 +117,7 @@ fn frame(Piece { index, time, bytes }: &Piece, has_gap: bool) -> Vec<u8> {
 }
 
 /// What the page shows. A visitor is no operator, and does not learn where the database is.
-fn overview(status: &WholeStatus, rights: Rights) -> serde_json::Value {
+fn overview(status: &Status, rights: Rights) -> serde_json::Value {
     let checkpoint = status.checkpoint.map(|it| CheckpointStatus {
         age_ms: it.age_ms.filter(|_| rights.ages),
         ..it

@@ -19,7 +19,7 @@ use tokio::time::{sleep, timeout};
 
 use super::socket::{End, Socket};
 use super::{Host, Site};
-use crate::admin::{DiskStatus, WholeStatus};
+use crate::admin::{DiskStatus, Status};
 
 /// The process has so long for an answer: to read the guest's files and a checkpoint, and to run the log from there.
 const ANSWER_MAX: Duration = Duration::from_secs(120);
@@ -53,7 +53,7 @@ pub(super) async fn serve<H: Host>(socket: &mut Socket, site: &Site<H>) -> Resul
     let seats = site.host.seats().filter(|_| past_ms > 0).ok_or(End::Closed)?.count();
     loop {
         let question: Question = socket.receive().await?;
-        let status = site.host.whole_status().await?;
+        let status = site.host.status().await?;
         let now_ms = status.agreed_time_ns / 1_000_000;
         let answer = match question.seat < seats && now_ms.abs_diff(question.time_ms) <= past_ms {
             true => site.rebuilder.ask(question, &status).await,
@@ -81,7 +81,7 @@ impl Rebuilder {
     }
 
     /// If this is cancelled, the process ends, so nobody gets the answer to another's question.
-    async fn ask(&self, question: Question, status: &WholeStatus) -> Result<Vec<u8>, &'static str> {
+    async fn ask(&self, question: Question, status: &Status) -> Result<Vec<u8>, &'static str> {
         let mut idle = self.idle.lock().await;
         let asked = async {
             let mut process = match idle.take() {
@@ -103,7 +103,7 @@ impl Rebuilder {
     }
 }
 
-fn start(node_file: &Path, status: &WholeStatus) -> io::Result<Child> {
+fn start(node_file: &Path, status: &Status) -> io::Result<Child> {
     let ram_bytes = status.memory.as_ref().map_or(0, |memory| memory.size.bytes);
     // For a second copy of what the guest may write, and for the rest of the node's own: a node ends if its disk is full.
     let room = |disk: &DiskStatus| {

@@ -12,7 +12,7 @@ use nix::unistd::Pid;
 use quorate_demo::client::{Conversation, Pace, Transcript};
 use quorate_demo::topology::switch::{FLOATING, set_silent};
 use quorate_demo::topology::{PEERS, UPLINK, inside, node};
-use quorate_node::admin::{Client, WholeStatus, word};
+use quorate_node::admin::{Client, Status, word};
 use quorate_store::etcd::status::MemberState;
 use tempfile::TempDir;
 
@@ -138,9 +138,9 @@ pub fn start(setup: Setup) -> Option<(Lab, TempDir)> {
 }
 
 impl Lab {
-    pub fn whole_status(&self, host: usize) -> Option<WholeStatus> {
+    pub fn whole_status(&self, host: usize) -> Option<Status> {
         Client::connect(&self.cluster.admin_socket(host))
-            .and_then(Client::whole_status)
+            .and_then(Client::status)
             .ok()
     }
 

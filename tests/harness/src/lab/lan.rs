@@ -47,7 +47,7 @@ impl Lab {
 
     /// What node `index` knows of the probes.
     pub fn paths(&self, index: usize) -> Vec<PathStatus> {
-        let answer = Client::connect(&self.cluster.admin_socket(index)).and_then(Client::whole_status);
+        let answer = Client::connect(&self.cluster.admin_socket(index)).and_then(Client::status);
         answer.map(|status| status.paths).unwrap_or_default()
     }
 

@@ -93,6 +93,6 @@ pub(crate) fn status() -> Status {
         digest: None,
         store: "sqlite:x".to_owned(),
         store_available: true,
-        store_members: Vec::new(),
+        ..Status::default()
     }
 }

@@ -322,10 +322,12 @@ impl Backend {
 
 impl AdminBackend for Backend {
     async fn status(&self) -> Result<Status, Refusal> {
-        Ok(Status {
+        let status = Status {
+            waits: crate::admin::waits::said(),
             uptime_ms: u64::try_from(self.since.elapsed().as_millis()).unwrap_or(u64::MAX),
             ..self.status.borrow().clone()
-        })
+        };
+        Ok(status.with_own_report())
     }
 
     async fn digest(&self, _: Option<Index>) -> Result<DigestAt, Refusal> {

@@ -13,15 +13,14 @@ use crate::{fails, prints};
 
 /// A node that echoes what is typed, in capitals.
 struct Fake {
+    status: Status,
     console: Feed,
     capture: Feed,
 }
 
 impl AdminBackend for Fake {
     async fn status(&self) -> Result<Status, Refusal> {
-        Ok(serde_json::from_str::<Status>(STATUS)
-            .expect("a status")
-            .with_own_report())
+        Ok(self.status.clone().with_own_report())
     }
 
     async fn digest(&self, at: Option<Index>) -> Result<DigestAt, Refusal> {
@@ -82,7 +81,7 @@ const STATUS: &str = r#"{"machine":"door","node":"a","version":"1",
 "upgrade":{"version":"1","process":"running","pid":7,"trial":null},"uptime_ms":1,"started_after":1,"role":"sequencer","sequencer":"a",
 "term":2,"readiness":"catching-up","service":"in","committed":9,"applied":8,"agreed_time_ns":5,"lag_ms":3,"activity":"busy","crash":null,
 "pending_inputs":0,"append_p50_us":700,"append_p99_us":900,"append_depth":16,"write_us":20400,"longest_entry_us":21000,"captures":{"pause_p50_us":0,"pause_max_us":0,"stored":0,"stored_blocks":0,"stored_ms":0},"statements":10,"inputs":3,"log_bytes":70,"executed":1000000,
-"edge":{"frames_in":1,"frames_out":2,"repeated":0,"left_to_others":4,"withheld":0,"dropped":{"malformed":3}},
+"edge":{"frames_in":1,"frames_out":2,"repeated":0,"left_to_others":4,"withheld":0,"dropped":{"malformed":3},"drops":{"malformed":3}},
 "peers":[{"node":"b","link_up":false,"readiness":null,"applied":null,"known":null,"write_us":null,
 "traffic":{"round_trip_us":null,"bytes_out":0,"bytes_in":0,"bytes_out_per_s":0,"bytes_in_per_s":0}}],
 "operators":[],"disks":[],"ignored":0,"links":{"messages_out":0,"messages_in":0,"links_up":0,"links_silent":0,"links_overflowed":0,"links_garbled":0,
@@ -97,8 +96,8 @@ const STATUS: &str = r#"{"machine":"door","node":"a","version":"1",
 "checkpoint":{"index":6,"age_ms":4500},"checkpoints":null,"behind":null,"copy_fault":null,
 "evicted":[{"node":"c","index":4}],"split":null,"stopped":null,"digest":null,"store":"sqlite:x","store_available":true}"#;
 
-#[test]
-fn a_running_node_is_asked_through_its_socket() {
+/// A directory in which a node with this `status` serves a.sock, as long as the runtime lives.
+fn serve(status: Status) -> (tempfile::TempDir, tokio::runtime::Runtime) {
     let folder = tempfile::tempdir().expect("a folder");
     let path = folder.path().join("a.sock");
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -107,13 +106,63 @@ fn a_running_node_is_asked_through_its_socket() {
         .build()
         .expect("a runtime");
     let fake = Arc::new(Fake {
+        status,
         console: Feed::console(),
         capture: Feed::new(&b"header"[..], 0),
     });
     fake.console.publish(&b"boot\n"[..]);
     let server = runtime.block_on(async { AdminServer::bind(&path) }).expect("free");
     runtime.spawn(server.serve(fake, std::future::pending()));
+    (folder, runtime)
+}
 
+/// That of a node that `runs` one version, for a machine whose log names the version `logged`.
+fn status_of(runs: &str, logged: &str) -> Status {
+    let mut status: Status = serde_json::from_str(STATUS).expect("a status");
+    (status.version, status.upgrade.version) = (runs.to_owned(), Some(logged.parse().expect("a version")));
+    status
+}
+
+#[test]
+fn no_machine_goes_back_before_the_oldest_live_release() {
+    let (folder, _runtime) = serve(status_of("0.5.0+x86_64.aa", "0.5.0"));
+    for command in [&["upgrade", "0.4.0"][..], &["upgrade", "--try", "0.1.0"]] {
+        let arguments = [command, &["--socket", "a.sock"]].concat();
+        fails(
+            folder.path(),
+            &arguments,
+            65,
+            &["is too old", "choose version 0.5.0 or a later one"],
+        );
+    }
+}
+
+#[test]
+fn a_node_that_runs_an_old_program_is_neither_upgraded_nor_changed() {
+    let (folder, _runtime) = serve(status_of("0.4.0+x86_64.aa", "0.4.0"));
+    let advice = [
+        "node a runs version 0.4.0,",
+        "with the program of version 0.5.0",
+        "remove /usr/lib/quorate/0.4.0 on each host",
+    ];
+    for command in [&["upgrade"][..], &["upgrade", "--try"], &["node", "remove", "c"]] {
+        fails(folder.path(), &[command, &["--socket", "a.sock"]].concat(), 78, &advice);
+    }
+    let cancelled = prints(folder.path(), &["upgrade", "--cancel", "--socket", "a.sock"]);
+    assert_eq!(cancelled, "no shadow run is in progress now\n");
+}
+
+#[test]
+fn the_version_in_the_log_is_no_obstacle_to_an_upgrade() {
+    let (folder, _runtime) = serve(status_of("0.5.0+x86_64.aa", "0.4.0"));
+    // This node takes the order, and never begins the shadow run.
+    let arguments = ["upgrade", "--try", "0.5.0", "--wait", "0.1", "--socket", "a.sock"];
+    fails(folder.path(), &arguments, 75, &["the shadow run continues"]);
+}
+
+#[test]
+fn a_running_node_is_asked_through_its_socket() {
+    let (folder, _runtime) = serve(status_of("1", "1"));
     let run = |command: &[&str]| prints(folder.path(), &[command, &["--socket", "a.sock"]].concat());
     let mut json: serde_json::Value = serde_json::from_str(&run(&["status", "--json"])).expect("JSON");
     let tolerance = json.as_object_mut().and_then(|keys| keys.remove("tolerance"));

@@ -71,7 +71,7 @@ pub(super) fn run(file: &Path, arguments: &MemberArgs) -> Result<(), Failure> {
             (settings, LogSettings::default())
         }
         None => match Config::at_start(file).map_err(ConfigError::of_service)? {
-            config if store_of(&config).is_none() && quorate_manage::in_force::unfinished_move(file).is_some() => {
+            config if store_of(&config).is_none() && quorate_manage::fate::unfinished_move(file).is_some() => {
                 return print(b"the machine has left the built-in store; run `quorate db move --finish`\n");
             }
             config => {

@@ -70,7 +70,7 @@ pub(super) fn run(it: &MoveArgs, file: &Path, config: &Config) -> Result<(), Fai
 fn show(Moved { store, entry, absent }: &Moved, file: &Path, config: &Config, arguments: &MoveArgs) -> String {
     let Some(entry) = entry else {
         let next =
-            quorate_manage::in_force::unfinished_move(file).map_or(String::new(), |it| format!("now {}\n", it.remedy));
+            quorate_manage::fate::unfinished_move(file).map_or(String::new(), |it| format!("now {}\n", it.remedy));
         let invite =
             |(name, _): &(String, SocketAddr)| format!("unless the witness has joined, run `quorate invite {name}`\n");
         let witness = arguments.witness.as_ref().map(invite).unwrap_or_default();

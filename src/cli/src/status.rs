@@ -302,9 +302,7 @@ fn show_work(status: &Status, row: &mut impl FnMut(&str, String)) {
         "frames",
         format!("{} in, {} out", status.edge.frames_in, status.edge.frames_out),
     );
-    // A node of an older version knows only the coarse reasons.
-    let exact = Some(&status.edge.drops).filter(|drops| !drops.is_empty());
-    for (reason, count) in exact.unwrap_or(&status.edge.dropped) {
+    for (reason, count) in &status.edge.drops {
         row("  dropped", format!("{count} {reason}"));
     }
     if let (Some(speaker), true) = (&status.speaker, status.edge.responder) {

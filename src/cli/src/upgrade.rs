@@ -44,14 +44,15 @@ pub(super) fn upgrade(
     config: impl FnOnce() -> Result<Config, Failure>,
 ) -> Result<(), Failure> {
     let version = arguments.version.as_ref().unwrap_or(build::version());
+    let mut own = None;
     let upgrade = Upgrade {
-        socket: arguments.socket.path(config)?,
+        socket: arguments.socket.path(|| Ok(own.insert(config()?).clone()))?,
         version: version.clone(),
         operator: arguments.operator.key(),
         wait: arguments.wait,
     };
     if !arguments.cancel {
-        upgrade.check_way_back()?;
+        upgrade.check_versions(own.as_ref())?;
     }
     let said = if arguments.cancel {
         upgrade.cancel()?;

@@ -23,6 +23,9 @@ static REPLACES_FORMER: AtomicBool = AtomicBool::new(false);
 /// The released versions that compute what this program does, and have its formats. It runs their machines on a host that lacks them.
 const COMPATIBLE: [&str; 4] = ["0.2.0", "0.3.0", "0.4.0", "0.5.0"];
 
+/// The oldest release whose running nodes this program upgrades, changes and rolls back to.
+pub const OLDEST_LIVE: &str = "0.5.0";
+
 /// Why a version cannot be started.
 #[derive(Debug, thiserror::Error)]
 #[error("version {version} is not installed: {}: {why}", path.display())]
@@ -60,22 +63,15 @@ pub fn is_former(version: &Version) -> bool {
     version.as_str() == FORMER
 }
 
-/// Whether `name`, which may end in `+BUILD`, is that of a release before 0.3.0, which brought ports and payloads.
+/// Whether `name`, which may end in `+BUILD`, is that of a version before [`OLDEST_LIVE`].
 #[must_use]
-pub fn is_before_0_3(name: &str) -> bool {
-    [FORMER, "0.2.0"].contains(&name.split_once('+').map_or(name, |(version, _)| version))
-}
-
-/// The same for release 0.4.0.
-#[must_use]
-pub fn is_before_0_4(name: &str) -> bool {
-    is_before_0_3(name) || name.starts_with("0.3.")
-}
-
-/// The same for release 0.5.0.
-#[must_use]
-pub fn is_before_0_5(name: &str) -> bool {
-    is_before_0_4(name) || name.starts_with("0.4.")
+pub fn is_too_old(name: &str) -> bool {
+    let numbers = |name: &str| {
+        let mut numbers = name.split(|it: char| !it.is_ascii_digit()).map(str::parse::<u64>);
+        [numbers.next(), numbers.next()].map(|number| number.and_then(Result::ok))
+    };
+    let found = numbers(name);
+    found[0].is_some() && found < numbers(OLDEST_LIVE)
 }
 
 /// Where the program of [`is_former`] belongs.
@@ -185,6 +181,25 @@ mod tests {
             allow(path, 0o775);
             assert_eq!(find(), None, "{path:?}");
             allow(path, 0o755);
+        }
+    }
+
+    #[test]
+    fn versions_are_compared_by_their_numbers() {
+        for old in ["0.1.0", "0.4.0+x86_64.aa", "0.4.12", "0.4"] {
+            assert!(is_too_old(old), "{old}");
+        }
+        for live in [
+            OLDEST_LIVE,
+            name(),
+            "0.5.0+x86_64.aa",
+            "0.5.0-2",
+            "0.10.0",
+            "1",
+            "2.0",
+            "",
+        ] {
+            assert!(!is_too_old(live), "{live}");
         }
     }
 

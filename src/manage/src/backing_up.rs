@@ -30,7 +30,7 @@ pub fn make(
     keep: Option<NonZeroUsize>,
     force: bool,
 ) -> Result<(Taken, Vec<String>), Failure> {
-    let config = crate::in_force::settings(file)?.in_force;
+    let config = Config::in_force(file)?;
     check_directory(directory)?;
     let state = admin::client::status(&config.admin.socket).map(|status| NodeState::from(status.readiness));
     if !force && !matches!(state, Ok(NodeState::Ready | NodeState::Draining | NodeState::EdgeUnfit)) {

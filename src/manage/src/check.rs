@@ -21,7 +21,7 @@ use crate::fate::{REMOVED, fate};
 use crate::install::{check_restored, clear_host};
 use crate::verdict::{Past, judge_on_host};
 use crate::waiting::runtime;
-use quorate_guest::settings::Config;
+use quorate_guest::settings::{Config, Settings};
 use quorate_host::space::Space;
 use quorate_membership::budget::{self, Work};
 use quorate_membership::survey::StoreKind;
@@ -82,8 +82,8 @@ fn of_node((file, config): (&Path, &Config), seen: &Seen, time_limit: Duration) 
     let standing = recovery::standing(config, time_limit);
     let needs_recovery = standing.as_ref().is_some_and(|it| it.verdict == Verdict::Wrong);
     findings.extend(standing);
-    findings.extend(crate::in_force::unfinished_move(file));
-    let pending = crate::in_force::settings(file)?.pending;
+    findings.extend(crate::fate::unfinished_move(file));
+    let pending = Settings::load(file)?.pending;
     findings.extend(edits::unapplied(&pending.edits).chain(edits::unapproved(file, &pending.next)));
     findings.extend(edits::unshared(config));
     findings.extend(network::interfaces(&pending.next));
@@ -321,11 +321,11 @@ fn guest(config: &Config, genesis: Result<Option<Entry>, LogError>, needs_recove
             "guest",
             "the guest's files and settings match the log, but its NICs have no ports, and lose frames in a burst",
             Verdict::Look,
-            "run `quorate guest apply` when you no longer need to roll back to the previous version",
+            "run `quorate guest apply`",
         ),
         Some(Ok(_)) if is_older => Finding::good(
             "guest",
-            "the guest's files and settings match the log. When you no longer need to roll back to version 0.4.0, run \
+            "the guest's files and settings match the log. Run \
              `quorate guest apply`, which reduces disk writes and gives a PC guest a faster processor",
         ),
         Some(Ok(_)) => Finding::good("guest", "the guest's files and settings match the log"),

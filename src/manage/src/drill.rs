@@ -179,10 +179,6 @@ impl<'a> Drill<'a> {
                         "if somebody else runs a drill, wait for its end; otherwise see `quorate status` on each host";
                     return Err(Failure::unchanged(Exit::Temporary, what, fix));
                 }
-                Err(error) if error.is_unknown_request() => {
-                    let what = "the version that runs the machine has no drills";
-                    return Err(Failure::unchanged(Exit::Config, what, "run `quorate upgrade` first"));
-                }
                 Err(error) => return Err(error.into()),
             }
         }

@@ -1,10 +1,11 @@
 //! Whether the machine has gone on without this host.
 
+use std::path::Path;
 use std::time::Duration;
 
-use quorate_guest::settings::{Config, Witness};
+use quorate_guest::settings::{Config, Settings, Witness};
 use quorate_store::etcd::reports;
-use quorate_store::{Etcd, Missing};
+use quorate_store::{Etcd, Finding, Missing, Verdict};
 
 use crate::install::clear_host;
 use crate::waiting::runtime;
@@ -53,4 +54,12 @@ pub fn of_witness(witness: &Witness) -> Result<Option<&'static str>, Failure> {
             REMOVED
         }
     }))
+}
+
+/// What `quorate check` says while the settings in `file` name a store that the node has left.
+pub fn unfinished_move(file: &Path) -> Option<Finding> {
+    Settings::load(file).ok()?.pending.former_store?;
+    let found = "the machine has moved, but the settings still name its former store";
+    let remedy = "run `quorate db move --finish` on this host";
+    Some(Finding::new("store", found, Verdict::Look, remedy))
 }

@@ -17,7 +17,6 @@ pub mod export;
 pub mod fate;
 pub mod heartbeats;
 pub mod import;
-pub mod in_force;
 pub mod init;
 pub mod install;
 pub mod migrate;
@@ -41,6 +40,7 @@ pub mod survey;
 pub mod trim;
 pub mod upgrade;
 pub mod verdict;
+mod versions;
 pub mod wait;
 pub mod waiting;
 

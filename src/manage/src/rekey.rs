@@ -11,7 +11,7 @@ use quorate_recorder::site::Site;
 use quorate_store::keys::{self, former_file};
 use quorate_store::{Finding, Verdict};
 
-use crate::in_force::unfinished_move;
+use crate::fate::unfinished_move;
 use crate::install::{at, replace_file};
 use crate::report::{note, step};
 use crate::services::{self, MEMBER, NODE, RECORDER};
@@ -196,7 +196,7 @@ fn write(file: &Path, ring: &Ring, like: &Path) -> Result<(), Failure> {
     Ok(replace_file(&file, &text(&ring[..1]), like)?)
 }
 
-/// Asks each host's recorder with the `rings` that this host will have. Its member or node passes that on, unless it is of release 0.3.0.
+/// Asks each host's recorder with the `rings` that this host will have. Its member or node passes that on.
 fn check_hosts_answer<'a>(mut site: Site, rings: impl Iterator<Item = &'a Ring>, is_last: bool) -> Result<(), Failure> {
     crate::install::remove_leftovers(&site.file.with_file_name("."));
     let directory = tempfile::Builder::new()

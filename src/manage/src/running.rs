@@ -10,10 +10,7 @@ use crate::Failure;
 
 /// The disks and NICs of the guest, as the node at `socket` says.
 pub fn device_config(socket: &Path) -> Result<Option<DeviceConfig>, Failure> {
-    let encoded = match Client::connect(socket)?.device_config() {
-        Err(error) if error.is_unknown_request() => None, // a program from before device configurations
-        answer => answer?,
-    };
+    let encoded = Client::connect(socket)?.device_config()?;
     Ok(encoded.as_ref().map(DeviceConfig::decode).transpose()?)
 }
 

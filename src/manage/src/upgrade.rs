@@ -6,15 +6,15 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use machine::Revision;
-use quorate_host::build;
+use quorate_guest::settings::Config;
 use quorate_membership::budget::Work;
+use quorate_membership::survey::StoreKind;
 use quorate_node::admin::{AdminError, Client, Process, ProposalStatus, UpgradeStatus};
 use quorate_protocol::log::{Act, Finding, Step, Version};
 
 use crate::operator::OperatorKey;
-use crate::report::step;
-use crate::{Exit, Failure};
+use crate::report::{note, step};
+use crate::{Exit, Failure, versions};
 
 /// How often the procedure asks how far the nodes are.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
@@ -33,24 +33,19 @@ fn status(socket: &Path) -> Result<UpgradeStatus, AdminError> {
 }
 
 impl Upgrade {
-    /// A shadow run from a checkpoint before a change that its version cannot read would find only a divergence, which the operator may
-    /// accept.
-    pub fn check_way_back(&self) -> Result<(), Failure> {
-        if !build::is_before_0_5(self.version.as_str()) {
-            return Ok(());
+    /// Refuses a version, a node or members that are too old. `config`: this host's settings, unless the node was named by its socket.
+    pub fn check_versions(&self, config: Option<&Config>) -> Result<(), Failure> {
+        versions::check_target(&self.version)?;
+        let status = Client::connect(&self.socket)?.status()?;
+        versions::check_node(&status)?;
+        match (status.store_kind(), config) {
+            (StoreKind::BuiltIn, Some(config)) => versions::check_members(&config.cluster)?,
+            (StoreKind::BuiltIn, None) => {
+                note("note: with --socket, the versions of the store's members are not checked")
+            }
+            (StoreKind::File | StoreKind::Database, _) => {}
         }
-        let unknown = match crate::running::device_config(&self.socket)? {
-            Some(it) if it.has_ports() && build::is_before_0_3(self.version.as_str()) => "ports",
-            Some(it) if it.revision() == Revision::Third => "revision 3 of the processor",
-            Some(it) if it.has_open_grants() => "open grants",
-            Some(it) if it.is_extended() => "settings for the guest's supervision",
-            _ => return Ok(()),
-        };
-        Err(Failure::new(
-            Exit::Data,
-            format!("this machine has {unknown}, which version {} cannot read", self.version),
-            "stay on this version, or restore a backup from before `quorate guest apply`",
-        ))
+        Ok(())
     }
 
     fn order(&self, order: Step) -> Result<(), Failure> {

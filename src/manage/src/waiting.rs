@@ -42,10 +42,6 @@ pub fn ask_soon<T>(subject: &str, ask: impl Fn() -> Result<T, AdminError>) -> Re
     let begun = Instant::now();
     loop {
         match ask() {
-            Err(error) if error.is_unknown_request() => {
-                let what = format!("the version that runs the machine cannot tell {subject}");
-                return Err(Failure::new(Exit::Config, what, "run `quorate upgrade` first"));
-            }
             Err(AdminError::Refused(_)) if begun.elapsed() < FOLLOWS_WITHIN => std::thread::sleep(POLL_EVERY),
             Err(AdminError::Refused(why)) => {
                 let what = format!("this node does not know {subject}: {why}");

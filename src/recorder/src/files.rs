@@ -4,8 +4,8 @@
 //! ```text
 //!   STATE_DIR/MACHINE.events/
 //!     N.day1      the records of day N since the UNIX epoch
-//!     settings1   the targets, with their secrets
-//!     settings2   the same, if some have a format that release 0.4.0 does not read; settings1 then lacks these
+//!     settings2   the targets, with their secrets
+//!     settings1   the same, or a part of them, as releases up to 0.5.0 have left them; the next change removes it
 //!     graphs1
 //!     boot1       the id of the host's last boot, and whether the recorder has ended in order
 //! ```
@@ -94,17 +94,10 @@ pub(crate) fn read_settings(directory: &Directory, damaged: &mut Vec<PathBuf>) -
     whole
 }
 
-/// The later file comes first, so a loss of power between them loses no target.
-pub(crate) fn encode_settings(whole: &Settings) -> [(String, Vec<u8>); 2] {
-    let first = whole.in_first_format();
-    let second = if first == *whole {
-        Vec::new()
-    } else {
-        encode(&[whole; 2])
-    };
-    let mut files = [(SETTINGS[1].into(), second), (SETTINGS[0].into(), encode(&[&first; 2]))];
-    files.sort_by_key(|(_, bytes)| bytes.is_empty());
-    files
+/// The new file is written before the old one is removed, so a loss of power between them loses no target.
+pub(crate) fn encode_settings(settings: &Settings) -> [(String, Vec<u8>); 2] {
+    let [old, new] = SETTINGS;
+    [(new.into(), encode(&[settings; 2])), (old.into(), Vec::new())]
 }
 
 /// The notes in the inbox, by their files.
@@ -134,6 +127,18 @@ pub(crate) fn write(files: &[(PathBuf, Vec<u8>)]) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn settings_in_the_first_file_are_read_and_move_to_the_second() {
+        let root = tempfile::tempdir().unwrap();
+        let (directory, mut damaged, mut settings) = (Directory(root.path().into()), Vec::new(), Settings::default());
+        settings.backup_within_ms = (1, Some(7));
+        fs::write(root.path().join("settings1"), encode(&[&settings; 2])).unwrap();
+        assert!(read_settings(&directory, &mut damaged) == settings);
+        write(&encode_settings(&settings).map(|(name, bytes)| (root.path().join(name), bytes))).unwrap();
+        assert_eq!(SETTINGS.map(|name| root.path().join(name).exists()), [false, true]);
+        assert!(read_settings(&directory, &mut damaged) == settings && damaged.is_empty());
+    }
 
     #[test]
     fn a_flipped_bit_is_noticed_and_costs_two_lines_at_most() {

@@ -12,11 +12,10 @@ use machine::devices::virtio::mem::BLOCK_BYTES;
 use quorate_guest::settings::{Config, spelling};
 use quorate_manage::change::{Change, ChangeOptions};
 use quorate_manage::room;
-use quorate_membership::budget::{self, MEMORY_FLOOR, Work};
-use quorate_membership::report::{Resource, Resources, Stock};
+use quorate_membership::budget::{self, Work};
+use quorate_membership::report::Resources;
 use quorate_node::admin::{Client, MemoryStatus, Status};
 use quorate_protocol::log::{Act, Size};
-use quorate_protocol::replica::Room;
 use toml::Value;
 
 use crate::admin::SocketArgs;
@@ -221,40 +220,9 @@ fn check_room(memory: &MemoryStatus, reported: &[(&str, &Resources)], bytes: u64
             "wait for that host, or add --force",
         ));
     }
-    let claimed = had.saturating_sub(memory.used_bytes) >> 20;
-    let old = Vec::from_iter(
-        memory
-            .hosts
-            .iter()
-            .filter_map(|it| Some((&*it.node, of_release(it.room?, claimed)))),
-    );
-    let old = Vec::from_iter(old.iter().map(|(host, resources)| (*host, resources)));
-    let hosts = if reported.is_empty() { &old } else { reported };
-    let refused = room::refuse(&what, &budget::lacks(hosts, Work::MoreMemory((bytes - had) >> 20)));
+    let refused = room::refuse(&what, &budget::lacks(reported, Work::MoreMemory((bytes - had) >> 20)));
     // Releases have had this exit code here.
     refused.map_err(|it| Failure::new(Exit::Temporary, it.what(), it.fix()))
-}
-
-/// What a node before release 0.5.0 says of its host. Its guest may still fill so many MiB.
-fn of_release(room: Room, claimed: u64) -> Resources {
-    let free = [
-        (Resource::Memory, Some(room.free_bytes)),
-        (Resource::Cgroup, room.allowed_bytes),
-    ];
-    let stock = |(resource, bytes): (Resource, Option<u64>)| {
-        Some(Stock {
-            resource,
-            free: bytes? >> 20,
-            floor: MEMORY_FLOOR,
-            claimed,
-            ..Stock::default()
-        })
-    };
-    Resources {
-        kernel: room.host,
-        stocks: free.into_iter().filter_map(stock).collect(),
-        ..Resources::default()
-    }
 }
 
 fn wait_for_ram(socket: &Path, bytes: u64, time_limit: Duration) -> Result<(), Failure> {
@@ -282,9 +250,34 @@ fn wait_for_ram(socket: &Path, bytes: u64, time_limit: Duration) -> Result<(), F
 
 #[cfg(test)]
 mod tests {
+    use quorate_membership::budget::MEMORY_FLOOR;
+    use quorate_membership::report::{Resource, Stock};
     use quorate_node::admin::HostStatus;
+    use quorate_protocol::replica::Room;
 
     use super::*;
+
+    /// What a node reports of a host with this `room`, if its guest may still fill 724 MiB.
+    fn resources(room: Room) -> Resources {
+        let free = [
+            (Resource::Memory, Some(room.free_bytes)),
+            (Resource::Cgroup, room.allowed_bytes),
+        ];
+        let stock = |(resource, bytes): (Resource, Option<u64>)| {
+            Some(Stock {
+                resource,
+                free: bytes? >> 20,
+                floor: MEMORY_FLOOR,
+                claimed: 724,
+                ..Stock::default()
+            })
+        };
+        Resources {
+            kernel: room.host,
+            stocks: free.into_iter().filter_map(stock).collect(),
+            ..Resources::default()
+        }
+    }
 
     #[test]
     fn sizes_have_units() {
@@ -310,6 +303,8 @@ mod tests {
             room(3, 3000, Some(900)),
             None,
         ];
+        let reported = Vec::from_iter(rooms.into_iter().flatten().map(resources));
+        let reported = Vec::from_iter(["a", "b", "c", "d"].into_iter().zip(&reported));
         let hosts = ('a'..).zip(rooms).map(|(name, room)| HostStatus {
             node: name.into(),
             room,
@@ -324,8 +319,9 @@ mod tests {
             used_bytes: 300 << 20,
             hosts: hosts.collect(),
         };
-        let refusal =
-            |memory: &MemoryStatus, mib: u64| check_room(memory, &[], mib << 20).map_err(|it| it.what().to_owned());
+        let refusal = |memory: &MemoryStatus, mib: u64| {
+            check_room(memory, &reported, mib << 20).map_err(|it| it.what().to_owned())
+        };
         assert!(
             refusal(&memory, 2000)
                 .unwrap_err()

@@ -8,7 +8,7 @@ use quorate_node::admin::Status;
 pub(super) fn headlines(status: &Status) -> String {
     let troubles = status.guest.iter().flat_map(|guest| &guest.troubles);
     let mut lines = Vec::from_iter(troubles.map(|it| format!("{}: {it}\n  fix: {}\n", status.machine, it.remedy())));
-    // A node of release 0.4.0 says no more.
+    // A node that has just started has no view of its guest yet.
     if status.guest.is_none() && status.replay.is_none() && status.activity == "stopped" {
         lines.push(format!("{}: the guest is off\n", status.machine));
     }

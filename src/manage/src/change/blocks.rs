@@ -1,34 +1,16 @@
 //! What a change of the settings has to mind that says where the blocks of checkpoints are.
 
 use quorate_guest::settings::{Checkpoints, Config, Difference, Store};
-use quorate_store::etcd::reports;
 
-use crate::waiting::runtime;
-use crate::{Exit, Failure};
+use crate::{Failure, versions};
 
-/// Refuses to leave the blocks on the nodes while a member may not know that. Returns a note if a key is set that has no effect.
+/// Refuses to leave the blocks on the nodes while a member is too old to know that. Returns a note if a key is set that has no effect.
 pub(super) fn check(config: &Config, wanted: &Checkpoints, changes: &[Difference]) -> Result<&'static str, Failure> {
     let sets = |key: &str| changes.iter().any(|it| it.key == key && it.after.is_some());
     let cluster = &config.cluster;
     match cluster.store {
         Store::Etcd(_) if wanted.sql_blocks == Some(false) && !cluster.keeps_blocks_on_nodes() => {
-            let [outdated, silent] = runtime()?.block_on(reports::outdated(&cluster.store.url(), &cluster.machine))?;
-            let (what, fix) = match (outdated.join(", "), silent.join(", ")) {
-                (outdated, _) if !outdated.is_empty() => (
-                    format!("sql_blocks = false needs newer members than those on {outdated}"),
-                    format!(
-                        "run `systemctl restart quorate-store@{}` on one of these hosts after the other",
-                        cluster.machine
-                    ),
-                ),
-                (_, silent) if !silent.is_empty() => (
-                    format!("sql_blocks = false needs this version of all members, and none answers on {silent}"),
-                    "try again when these hosts have joined or are back, or remove them with `quorate node remove`"
-                        .to_owned(),
-                ),
-                _ => return Ok(""),
-            };
-            Err(Failure::unchanged(Exit::Temporary, what, fix))
+            versions::check_members(cluster).map(|()| "")
         }
         Store::Etcd(_) if sets("checkpoint.database_blocks") => {
             Ok("the built-in store ignores database_blocks: its key is sql_blocks\n")

@@ -30,9 +30,8 @@ use crate::{Exit, Failure};
 const RESCAN: &str = "the guest finds new devices when it boots, or when it scans its bus; in Linux:\n  \
     echo 1 > /sys/bus/pci/rescan   # on a PC, or with virtio = \"pci\"\n  \
     cd /sys/bus/platform; for d in devices/*virtio*; do echo ${d#*/} > drivers_probe; done   # otherwise\n";
-const WITH_PORTS: &str = "with ports, this machine cannot go back to version 0.2.0\n";
 const MODERNIZED: &str = "with open grants, a quiet guest makes its hosts write less, and revision 3 of a PC's processor switches between processes \
-    faster; with either, this machine cannot go back to version 0.4.0\n";
+    faster\n";
 
 /// The host on which the command runs.
 pub struct Host {
@@ -243,7 +242,6 @@ impl Planned {
             return Ok(None);
         };
         self.device_config = Some(device_config.encode());
-        self.notes += WITH_PORTS;
         Ok(Some(Difference {
             key: "the ports of the NICs".to_owned(),
             before: None,
@@ -438,19 +436,17 @@ impl Host {
     }
 
     /// Lets the nodes get the files of `planned`: the new ones, and those that the store has lost by a move or a recovery. The files stay
-    /// while the returned locks are held. Nodes of release 0.2.0, which the `status` shows, look only in the store.
-    pub(super) fn send(&self, planned: &Planned, status: &Status) -> Result<Vec<File>, Failure> {
+    /// while the returned locks are held.
+    pub(super) fn send(&self, planned: &Planned) -> Result<Vec<File>, Failure> {
         let (runtime, directory, mut locks) = (runtime()?, self.config.logged_settings().fetched(), Vec::new());
         for hash in planned.settings.hashes() {
-            if !quorate_host::build::is_before_0_3(&status.version) {
-                let new = planned.files.get(&hash);
-                let progress = progress("copying a file of the guest", new.map_or(0, |file| file.bytes));
-                let offered = runtime.block_on(fetched::offer(&self.config, (&hash, new), &progress));
-                drop(progress);
-                if let Some(lock) = offered.map_err(InstallError::from)? {
-                    locks.push(lock);
-                    continue;
-                }
+            let new = planned.files.get(&hash);
+            let copying = progress("copying a file of the guest", new.map_or(0, |file| file.bytes));
+            let offered = runtime.block_on(fetched::offer(&self.config, (&hash, new), &copying));
+            drop(copying);
+            if let Some(lock) = offered.map_err(InstallError::from)? {
+                locks.push(lock);
+                continue;
             }
             if runtime.block_on(fetched::is_sent(&self.config, &hash))? {
                 continue;

@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use quorate_guest::settings::APPROVAL;
-use quorate_guest::settings::{Cluster, Config, Difference, Files, ROOT_PUB, Revised, SharedSettings};
+use quorate_guest::settings::{Cluster, Config, Difference, Files, Revised, SharedSettings};
 use quorate_node::admin::{self, AdminError, Client, Process, ProposalStatus, SettingsStatus, Status, TriedStatus};
 use quorate_protocol::log::{Act, EncodedDeviceConfig, Finding, Index, Proposal, Step};
 use serde::Serialize;
@@ -27,15 +27,13 @@ use crate::neighbours::{self, Claims};
 use crate::operator::OperatorKey;
 use crate::report::{note, progress, step};
 use crate::waiting::{ask_soon, poll};
-use crate::{Exit, Failure};
+use crate::{Exit, Failure, versions};
 use guest::{Host, Planned};
 
 /// An order that has not counted after this time is given again.
 const REPEAT_AFTER: Duration = Duration::from_secs(3);
 /// On busy hosts, most nodes may be not ready for a moment.
 const MOST_ANSWER_WITHIN: Duration = Duration::from_secs(30);
-const UPGRADE_FIRST: &str =
-    "the machine runs an earlier version: for the improvements of this one, run `quorate upgrade` first\n";
 const START_AGAIN: &str = "start again from `quorate config show`, so that you undo no other change";
 const NEW_SECRET: &str = "a node sees new files in secrets/ only after `systemctl restart quorate@NAME`: restart the nodes one after \
                           the other, and run this command again; `journalctl -u 'quorate@*'` on a host shows other reasons";
@@ -143,6 +141,7 @@ impl<'a> Change<'a> {
                 host.insert(Host { file, config }).config.admin.socket.clone()
             }
         };
+        versions::check_node(&ask_soon("its version", || admin::client::status(&socket))?)?;
         let SettingsStatus { text, revision, .. } = settings(&socket)?;
         let (present, discards) = (text.parse()?, false);
         Ok(Change {
@@ -202,15 +201,12 @@ impl<'a> Change<'a> {
         if self.scope != Scope::ShortForm || !changed.changes.is_empty() {
             changed.changes.extend(self.spread(&planned, &changed.changes));
         }
-        if self.scope == Scope::Everything && Client::connect(&self.socket)?.knows_ports()? {
+        if self.scope == Scope::Everything {
             changed.changes.extend(planned.open_ports()?);
-            if !quorate_host::build::is_before_0_5(&status.version) {
-                changed.changes.extend(planned.modernize()?);
-            } else {
-                planned.notes += UPGRADE_FIRST;
-            }
+            changed.changes.extend(planned.modernize()?);
         }
-        planned.settings = self.approved(planned.settings, &status.version)?;
+        let files = self.host.as_ref().map(|host| Files::read(&host.file)).transpose()?;
+        planned.settings = planned.settings.approved(&self.present, files.as_ref())?;
         if planned.settings.0.contains_key(APPROVAL) && !planned.settings.has_claims_of(&self.present) {
             self.likely_cause
                 .get_or_insert("all hosts need the same root.key and root.pub".to_owned());
@@ -232,11 +228,7 @@ impl<'a> Change<'a> {
         }
         planned.refusal.clone().map_or(Ok(()), Err)?;
         growth::check(self, &status, &planned)?;
-        let _offered = self
-            .host
-            .as_ref()
-            .map(|host| host.send(&planned, &status))
-            .transpose()?;
+        let _offered = self.host.as_ref().map(|host| host.send(&planned)).transpose()?;
         if changed.changes.is_empty() && self.scope != Scope::Everything {
             return Ok(changed);
         }
@@ -258,25 +250,6 @@ impl<'a> Change<'a> {
             note(format!("note: this also gives all hosts this host's edit of {key}"));
         }
         edits
-    }
-
-    /// The `wanted` settings with root's approval, which nodes of a `version` before 0.4.0 cannot read.
-    fn approved(&self, wanted: SharedSettings, version: &str) -> Result<SharedSettings, Failure> {
-        if !quorate_host::build::is_before_0_4(version) {
-            let files = self.host.as_ref().map(|host| Files::read(&host.file)).transpose()?;
-            return Ok(wanted.approved(&self.present, files.as_ref())?);
-        }
-        if self.host.iter().any(|host| host.file.with_file_name(ROOT_PUB).exists())
-            && !wanted.has_claims_of(&self.present)
-        {
-            let what = format!("version {version} cannot carry root's approval of other addresses or bridges");
-            return Err(Failure::unchanged(
-                Exit::Config,
-                what,
-                "run `quorate upgrade` first, or remove root.pub on all hosts",
-            ));
-        }
-        Ok(wanted)
     }
 
     fn proposal(

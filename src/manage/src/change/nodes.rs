@@ -367,11 +367,11 @@ fn invitation(file: &Path, node: &str) -> Result<Invitation, Failure> {
             Failure::io(&error, format!("{path}: {error}"), fix)
         }
     };
-    if let Some(unfinished) = crate::in_force::unfinished_move(file) {
+    if let Some(unfinished) = crate::fate::unfinished_move(file) {
         return Err(Failure::new(Exit::Config, unfinished.found, unfinished.remedy));
     }
     let (cluster, secrets) = (file.with_file_name("cluster.toml"), file.with_file_name("secrets"));
-    let (config, files) = (crate::in_force::settings(file)?.in_force, Files::read(file)?);
+    let (config, files) = (Config::in_force(file)?, Files::read(file)?);
     files.check_copy(&config.shared)?;
     let mut invitation = Invitation {
         machine: config.cluster.machine.clone(),

@@ -20,7 +20,7 @@ const FAILS_WITHIN: Duration = Duration::from_secs(5);
 /// A node answers only when it has its guest, which a new host first fetches.
 pub(super) fn starting(config: &Config) -> Option<Finding> {
     let unit = format!("quorate@{}", config.cluster.machine);
-    // Release 0.3.0 tells only systemd.
+    // systemd knows of a node that has not said yet what it waits for.
     let runs = || property(&unit, "SubState").filter(|state| ["start", "running"].contains(&state.as_str()));
     let awaited = waits_for(&config.admin.socket).or_else(|| runs().and(property(&unit, "StatusText")))?;
     let found = format!("the node's service runs, but the node does not answer yet: {awaited}");

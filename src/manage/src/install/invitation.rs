@@ -20,7 +20,7 @@ const ZSTD_LEVEL: i32 = 19;
 pub type Secret = (String, Vec<u8>);
 
 /// A node's settings and secrets. Its text is `quorate1-` and base64url (RFC 4648, section 5) of zstd of postcard, and a checksum.
-/// `holdings_mib` follows the other fields if it is known. Releases before 0.5.0 ignore what follows.
+/// `holdings_mib` follows the other fields if it is known.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Invitation {
     /// Name of the machine.

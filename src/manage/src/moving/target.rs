@@ -18,7 +18,7 @@ use quorate_store::postgres::url;
 use tokio::time::sleep;
 
 use super::LOOK_EVERY;
-use crate::in_force::unfinished_move;
+use crate::fate::unfinished_move;
 use crate::init::{built_in, new_key};
 use crate::install::write_state;
 use crate::report::note;

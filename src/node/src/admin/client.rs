@@ -73,17 +73,6 @@ impl Client {
         self.ask(&Request::Status {})
     }
 
-    /// Whether the node's version can give NICs ports. They came with the probes.
-    ///
-    /// # Errors
-    /// See [`Client::status`].
-    pub fn knows_ports(mut self) -> Result<bool, AdminError> {
-        Ok(self
-            .ask::<serde_json::Value>(&Request::Status {})?
-            .get("paths")
-            .is_some())
-    }
-
     /// The machine's digest.
     ///
     /// # Errors

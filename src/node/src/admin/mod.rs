@@ -178,13 +178,3 @@ pub(crate) async fn ask_recorder<T: serde::de::DeserializeOwned + Send + 'static
         .await
         .ok()?
 }
-
-/// How a node begins its answer to a request that it cannot read.
-const UNKNOWN_REQUEST: &str = "not a request";
-
-impl AdminError {
-    /// Whether the node runs a version that does not know the request.
-    pub fn is_unknown_request(&self) -> bool {
-        matches!(self, AdminError::Refused(why) if why.starts_with(UNKNOWN_REQUEST))
-    }
-}

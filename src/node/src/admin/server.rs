@@ -19,7 +19,7 @@ use tokio::time::timeout;
 use super::drill::DrillRequest;
 use super::probes::Instructions;
 use super::request::Request;
-use super::{AdminBackend, AdminError, CONSOLE_PORT, Feed, Received, Refusal, Reply, UNKNOWN_REQUEST};
+use super::{AdminBackend, AdminError, CONSOLE_PORT, Feed, Received, Refusal, Reply};
 use crate::screen::{self, Access};
 
 /// A request is one line. The longest has an outline twice, with four characters for each byte.
@@ -147,7 +147,7 @@ async fn answer<B: AdminBackend>(stream: UnixStream, backend: &B) -> io::Result<
     let request = match serde_json::from_slice(&line) {
         Ok(request) => request,
         Err(error) => {
-            return reply::<()>(stream.get_mut(), Err(Refusal(format!("{UNKNOWN_REQUEST}: {error}")))).await;
+            return reply::<()>(stream.get_mut(), Err(Refusal(format!("not a request: {error}")))).await;
         }
     };
     match request {

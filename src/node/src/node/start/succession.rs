@@ -52,7 +52,7 @@ pub(super) async fn succeed(setup: &NodeSetup, predecessor: Predecessor) -> Resu
         Ok((clock::mono_ns(), log.incarnate(config.me).await?))
     };
     let (asked_at, incarnation) = quietly(incarnate).await?;
-    let mut inherited = predecessor.take_over(kept, asked_at)?;
+    let mut inherited = predecessor.take_over(asked_at)?;
     let mut taps = adopt(kept, &mut inherited)?;
     taps.extend(new_taps);
     Ok(Prepared {

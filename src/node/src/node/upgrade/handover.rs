@@ -76,7 +76,7 @@ impl Successor {
             heard_at: Instant::now(),
         };
         successor.link.wait_at_most(WORD_MAX)?;
-        let taps = Some(super::names_of(&config.taps));
+        let taps = super::names_of(&config.taps);
         successor.link.say(&Word::Begin { shadow_since, taps })?;
         successor.link.give(line.lifeline.as_fd())?;
         Ok(successor)

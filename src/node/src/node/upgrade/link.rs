@@ -36,9 +36,8 @@ pub(super) enum Word {
     Begin {
         #[serde(rename = "trial")]
         shadow_since: Option<Index>,
-        /// The names of the TAPs that it will give, in their order. `None`: those of the successor's settings.
-        #[serde(default)]
-        taps: Option<Vec<String>>,
+        /// The names of the TAPs that it will give, in their order.
+        taps: Vec<String>,
     },
     /// What the shadow has found.
     Found(Finding),

@@ -15,7 +15,7 @@ use quorate_guest::checkpoint::{Built, LoadError, Loaded, Trust};
 use quorate_guest::copy::builder::{Assembling, Builder, Plan};
 use quorate_guest::copy::load::{Loader, WithCopy};
 use quorate_guest::copy::{Directory, LocalCopy, open_store};
-use quorate_guest::settings::{Config, Tap};
+use quorate_guest::settings::Config;
 use quorate_guest::state::{GuestError, NetworkConfig};
 use quorate_protocol::log::{Entry, Finding, Index, Log, LogError, NodeId, Payload, Row, Term};
 use quorate_protocol::replica::Start;
@@ -143,9 +143,7 @@ impl Predecessor {
 
     /// For how many of the first cards of `config` the node has the TAPs.
     pub(in crate::node) fn nics(&self, config: &Config) -> Result<usize, NodeError> {
-        let Some(given) = &self.taps else {
-            return Ok(config.taps.len());
-        };
+        let given = &self.taps;
         // It may have more: of a card that the guest has not got, and that was taken out of the settings again.
         let is_given = |nics: &usize| given.starts_with(&names_of(&config.taps[..*nics]));
         let nics = (0..=config.taps.len()).rfind(is_given).unwrap_or_default();
@@ -159,8 +157,8 @@ impl Predecessor {
 
     /// Says that this process has all it needs, and takes the node's work with the TAPs of these `nics`. `confirmed_at`: when it last
     /// asked the database.
-    pub(in crate::node) fn take_over(self, nics: &[Tap], confirmed_at: u64) -> Result<Inherited, NodeError> {
-        let taps = self.taps.unwrap_or_else(|| names_of(nics)).len();
+    pub(in crate::node) fn take_over(self, confirmed_at: u64) -> Result<Inherited, NodeError> {
+        let taps = self.taps.len();
         let link = self.link;
         link.say(&Word::Has).map_err(of_link)?;
         let duties = match link.hear().map_err(of_link)? {

@@ -65,7 +65,7 @@ pub(in crate::node) struct Line {
 pub(in crate::node) struct Predecessor {
     pub(super) link: Link,
     pub(super) shadow_since: Option<Index>,
-    pub(super) taps: Option<Vec<String>>,
+    pub(super) taps: Vec<String>,
     pub(super) settings_file: PathBuf,
 }
 

@@ -366,7 +366,7 @@ fn a_database_that_is_away_is_69() {
         "postgresql://u@127.0.0.1:1/db",
         "--machine",
         "door",
-        "--patience",
+        "--timeout",
         "0.2",
     ];
     fails(

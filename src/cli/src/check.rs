@@ -26,14 +26,14 @@ const STORE_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Debug, Args)]
 pub(super) struct CheckArgs {
     /// Timeout for reaching the store [default: 5]; with --plugin, the timeout for the whole check [default: none]
-    #[arg(long = "timeout", short, alias = "patience", value_name = "SECONDS", value_parser = seconds)]
+    #[arg(long = "timeout", short, value_name = "SECONDS", value_parser = seconds)]
     timeout: Option<Duration>,
     /// Print a JSON array
     #[arg(long)]
     json: bool,
     /// Act as a Nagios, Icinga or Checkmk plugin: print one line, and exit with 0 (OK), 1 (WARNING), 2 (CRITICAL) or 3
     /// (UNKNOWN)
-    #[arg(long, alias = "nagios", conflicts_with = "json")]
+    #[arg(long, conflicts_with = "json")]
     pub(super) plugin: bool,
 }
 
@@ -132,7 +132,7 @@ pub(super) fn as_plugin(arguments: &CheckArgs, files: Vec<Result<PathBuf, Failur
 
 /// The exit code for wrong `arguments`, if they ask for a plugin. Its reader sees only standard output.
 pub(super) fn plugin_usage(arguments: &[OsString], error: &clap::Error) -> Option<u8> {
-    arguments.iter().find(|it| *it == "--plugin" || *it == "--nagios")?;
+    arguments.iter().find(|it| *it == "--plugin")?;
     let why = error.render().to_string();
     let why = why.lines().next().unwrap_or_default().trim_start_matches("error: ");
     let finding = Finding::new("usage", why, Verdict::Unknown, "");

@@ -35,7 +35,7 @@ pub(super) enum DbCommand {
         #[arg(long, value_name = "URL")]
         store: Option<String>,
         /// Timeout for reaching the store
-        #[arg(long = "timeout", alias = "patience", value_name = "SECONDS", value_parser = seconds, default_value = "10")]
+        #[arg(long = "timeout", value_name = "SECONDS", value_parser = seconds, default_value = "10")]
         time_limit: Duration,
     },
     /// Move the running machine to another store; clients keep their connections

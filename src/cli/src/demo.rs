@@ -122,7 +122,7 @@ pub struct DemoArgs {
     #[arg(long, value_enum, ignore_case = true, default_value = "sequencer")]
     pub kill: Kill,
     /// Simulate a WAN with this round-trip time between the nodes, such as 20ms
-    #[arg(long = "rtt", alias = "apart", value_name = "TIME", value_parser = round_trip)]
+    #[arg(long = "rtt", value_name = "TIME", value_parser = round_trip)]
     pub apart: Option<Duration>,
     /// Where to keep the replicated log: `sqlite`, `etcd` (the built-in store), `postgresql` (a temporary server, and
     /// the default with --rtt), or the URL at which this host reaches a PostgreSQL or CockroachDB database

@@ -126,7 +126,7 @@ pub(crate) struct GuestArgs {
     #[arg(long, value_name = "KIND", requires = "image", conflicts_with = "guest")]
     devices: Option<Devices>,
     /// The guest's memory, as in 768M or 2G [default: the size in the OVA or the settings, or 1G for a disk image]
-    #[arg(long, alias = "memory", value_name = "SIZE", value_parser = spelling::mebibytes)]
+    #[arg(long, value_name = "SIZE", value_parser = spelling::mebibytes)]
     ram: Option<u64>,
     /// The guest's number of vCPUs [default: the number in the OVA or the settings, or 1]
     #[arg(long, value_name = "COUNT")]
@@ -143,7 +143,7 @@ pub(crate) struct StartArgs {
     #[arg(long)]
     no_start: bool,
     /// Timeout for reaching the store
-    #[arg(long = "timeout", alias = "patience", value_name = "SECONDS", value_parser = seconds, default_value = "10")]
+    #[arg(long = "timeout", value_name = "SECONDS", value_parser = seconds, default_value = "10")]
     time_limit: Duration,
 }
 

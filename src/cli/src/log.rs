@@ -33,7 +33,7 @@ pub(super) struct StoreArgs {
     #[arg(long, short, value_name = "NAME")]
     machine: Option<String>,
     /// Timeout for reaching the store
-    #[arg(long = "timeout", alias = "patience", value_name = "SECONDS", value_parser = seconds, default_value = "10")]
+    #[arg(long = "timeout", value_name = "SECONDS", value_parser = seconds, default_value = "10")]
     time_limit: Duration,
 }
 

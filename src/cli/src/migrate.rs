@@ -16,7 +16,7 @@ pub(super) struct MigrateArgs {
     #[arg(long, value_name = "URL")]
     store: Option<String>,
     /// Timeout for reaching the store
-    #[arg(long = "timeout", alias = "patience", value_name = "SECONDS", value_parser = seconds, default_value = "10")]
+    #[arg(long = "timeout", value_name = "SECONDS", value_parser = seconds, default_value = "10")]
     time_limit: Duration,
     /// The quorate binary of the earlier release that ran the machine; it is needed to execute the log entries after
     /// the newest checkpoint [default: search /usr/lib/quorate and PATH]

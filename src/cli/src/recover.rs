@@ -34,7 +34,7 @@ pub(crate) struct RecoverArgs {
     #[arg(long, conflicts_with = "from_database")]
     skip_damaged: bool,
     /// Timeout for reaching the store
-    #[arg(long = "timeout", alias = "patience", value_name = "SECONDS", value_parser = seconds, default_value = "20")]
+    #[arg(long = "timeout", value_name = "SECONDS", value_parser = seconds, default_value = "20")]
     time_limit: Duration,
     /// Print one JSON object
     #[arg(long)]

@@ -70,7 +70,7 @@ pub(super) struct ReplayArgs {
     #[arg(long)]
     json: bool,
     /// Timeout for reaching the store
-    #[arg(long = "timeout", alias = "patience", value_name = "SECONDS", value_parser = seconds, default_value = "10")]
+    #[arg(long = "timeout", value_name = "SECONDS", value_parser = seconds, default_value = "10")]
     time_limit: Duration,
 }
 

@@ -37,7 +37,7 @@ pub(super) struct StrictArgs {
     #[arg(long, value_name = "COUNT", default_value_t = 0)]
     after: u64,
     /// Timeout for reaching the store
-    #[arg(long = "timeout", alias = "patience", value_name = "SECONDS", value_parser = seconds, default_value = "10")]
+    #[arg(long = "timeout", value_name = "SECONDS", value_parser = seconds, default_value = "10")]
     time_limit: Duration,
     /// Print one JSON object per line
     #[arg(long)]

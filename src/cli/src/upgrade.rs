@@ -28,7 +28,7 @@ pub(super) struct UpgradeArgs {
     #[arg(long, conflicts_with_all = ["to", "try_it", "may_differ"])]
     cancel: bool,
     /// Switch even if that version computes a different guest state; the guest is paused while its memory is copied
-    #[arg(long = "allow-divergence", alias = "may-differ", conflicts_with = "try_it")]
+    #[arg(long = "allow-divergence", conflicts_with = "try_it")]
     may_differ: bool,
     /// How long to wait for the nodes to respond
     #[arg(long, value_name = "SECONDS", value_parser = seconds, default_value = "300")]

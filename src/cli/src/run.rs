@@ -1,7 +1,9 @@
 //! `quorate run`.
 
 use std::os::unix::fs::FileTypeExt;
+use std::os::unix::process::CommandExt;
 use std::path::Path;
+use std::process::Command;
 
 use clap::Args;
 use quorate_guest::settings::{Config, ConfigError, Execution, Store};
@@ -50,13 +52,21 @@ pub(super) fn executor() -> Result<(), Failure> {
     node::executor::main().map_err(failed)
 }
 
+/// It is this program, whatever a package has put into its place meanwhile.
+fn executor_program() -> Command {
+    let mut command = Command::new("/proc/self/exe");
+    command.arg0("quorate").arg("executor");
+    command
+}
+
 /// Runs the node until SIGTERM, which drains it, or SIGINT.
 pub(super) fn run(file: &Path, arguments: &RunArgs) -> Result<(), Failure> {
     let config = Config::at_start(file).map_err(ConfigError::of_service)?;
     check_restored(file, &config, Exit::Config)?;
     let guest = config.cluster.guest.clone();
     logging::start(&config.log);
-    node::executor::use_processes().map_err(|error| Failure::io(&error, format!("start a thread: {error}"), ""))?;
+    node::executor::start_launcher(executor_program)
+        .map_err(|error| Failure::io(&error, format!("start a thread: {error}"), ""))?;
     let launch = Launch {
         settings_file: file.to_owned(),
         is_successor: arguments.successor,

@@ -95,10 +95,7 @@ impl<L: Log> Node<L> {
 
 impl<L: Log + Store + Heartbeats> Node<L> {
     /// Takes from the executor's `report` what is for checkpoints.
-    pub(super) fn follow_checkpoints(&mut self, report: &mut Report) -> Result<(), Stop> {
-        if let (Some(draft), Some(uploader)) = (report.snapshot.take(), &self.uploader) {
-            uploader.store(draft);
-        }
+    pub(super) fn follow_checkpoints(&mut self, report: &Report) -> Result<(), Stop> {
         match std::mem::replace(&mut self.checkpoints.written, report.written) == report.written {
             true => Ok(()),
             false => self.handle(Event::Written(report.written)),

@@ -29,14 +29,13 @@ use crate::admin::{DiskStatus, MemoryStatus};
 use crate::node::egress::Egress;
 use crate::node::flows::Listed;
 use crate::node::scheduling::{Duty, ExecutorPriority};
-use crate::screen::{FrameCapture, Seats};
+use crate::screen::Seats;
 use messages::Order;
 use outer::{Handed, Job, Meter, Orders, Relay, Standstill};
 
-pub use inner::RunningGuest;
 pub(super) use messages::Compared;
 pub(super) use outer::{GuestProcess, InExecutor, Notice};
-pub use {inner::main, outer::launch::use_processes};
+pub use {inner::main, outer::launch::start_launcher};
 
 /// Where a digest goes. The client may have hung up: then there is nobody to tell.
 type DigestReply = oneshot::Sender<Result<StateDigest, DigestError>>;
@@ -114,8 +113,6 @@ pub struct Report {
     pub vote: Option<StateDigest>,
     /// How long the guest stood still for a snapshot, ns, if the entry asked for one.
     pub snapshot_ns: Option<u64>,
-    /// The state, if this node is to store it.
-    pub snapshot: Option<Arc<Draft>>,
     /// This node was evicted because its state at this index differed from the majority's.
     pub differs: Option<Index>,
     /// The machine failed, and is off.
@@ -155,29 +152,13 @@ pub struct Executor {
     pub(super) crashed_in: Option<u64>,
 }
 
-/// The executor's thread ended by itself.
+/// The relay's thread ended by itself.
 #[derive(Debug, Clone, Copy, thiserror::Error)]
 #[error("the executor stopped")]
 pub struct ExecutorGone;
 
 impl Executor {
-    /// Runs a guest of this process on a thread. `report` is called after every entry and must not block.
-    ///
-    /// # Errors
-    /// The host cannot make a thread.
-    pub fn start(
-        me: NodeId,
-        warm: RunningGuest,
-        egress: Egress,
-        release: Release,
-        frame_capture: FrameCapture,
-        report: impl Fn(Report) + Send + 'static,
-    ) -> std::io::Result<Executor> {
-        let guest = GuestProcess::on_thread(warm)?;
-        Executor::run((me, release), guest, egress, frame_capture.into_seats(), report)
-    }
-
-    /// The same for a guest that is in its executor already.
+    /// Lets `guest` run the log. `report` is called after every entry and must not block.
     pub(super) fn run(
         node: (NodeId, Release),
         guest: GuestProcess,
@@ -190,7 +171,7 @@ impl Executor {
         Ok(Executor {
             orders,
             handed,
-            priority: ExecutorPriority::of_process(process, relay.yields.clone(), mono_ns()),
+            priority: ExecutorPriority::of(process, relay.yields.clone(), mono_ns()),
             standstill: Standstill::of(process),
             seats,
             watched: AtomicU32::new(0),
@@ -254,11 +235,6 @@ impl Executor {
         if self.seats.watched() != self.watched.load(Ordering::Relaxed) {
             self.wake();
         }
-    }
-
-    /// Ends the thread, and returns its guest; `None`: it panicked.
-    pub fn leave(&mut self) -> Option<RunningGuest> {
-        self.stop()?.into_running()
     }
 
     /// Returns the guest when it has run all that it was given; `None`: the relay has panicked.

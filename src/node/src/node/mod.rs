@@ -403,7 +403,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         web::applied(self.admin.web.as_ref(), &report);
         self.follow_networks(&mut report);
         self.admin.stopped(report.stopped.take());
-        self.follow_checkpoints(&mut report)?;
+        self.follow_checkpoints(&report)?;
         self.handle(Event::Applied(report.applied))?;
         self.note_checkpoint();
         match report.vote {

@@ -11,21 +11,18 @@
 //! executor: if the executor makes no progress, the main thread gives it normal priority until it has caught up
 //! ([`ExecutorPriority::look`]). All of this is best effort: without it the node is slower, but still correct.
 
-use std::os::unix::thread::JoinHandleExt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread::JoinHandle;
 use std::{fs, io};
 
 use rustix::process::{getpriority_process, nice, setpriority_process};
 use thread_priority::{
-    NormalThreadSchedulePolicy as Policy, ThreadPriority, ThreadSchedulePolicy, set_thread_priority_and_policy,
-    thread_native_id, thread_schedule_policy_param,
+    NormalThreadSchedulePolicy as Policy, ThreadSchedulePolicy, thread_native_id, thread_schedule_policy_param,
 };
 
 /// By how much a thread that works in the background for good is nicer than the others.
 const NICER: i32 = 10;
-/// What only who may raise priorities can be (setpriority(2)); the library asks for it, too.
+/// What only who may raise priorities can be (setpriority(2)).
 const LEAST_NICE: i32 = -20;
 /// A node that sent nothing for this long (ns) has nobody who waits for it.
 const SILENT_AFTER: u64 = 1_000_000_000;
@@ -52,17 +49,6 @@ pub(super) fn politely<T: Send>(work: impl FnOnce() -> T + Send) -> io::Result<T
     })
 }
 
-/// What an [`ExecutorPriority`] schedules.
-#[derive(Debug)]
-enum Scheduled {
-    /// A thread, and those that do parts of its work: they wait for each other, so all are scheduled alike. A handle is kept as long as
-    /// its number is used, because until then the number names no other thread.
-    Threads(JoinHandle<()>, Vec<JoinHandle<()>>),
-    /// The threads that run a guest in this child.
-    Process(u32),
-    Nothing,
-}
-
 /// Whether a thread lets others go first, for the thread itself to see.
 #[derive(Debug, Clone, Default)]
 pub struct Yields(Arc<AtomicBool>);
@@ -87,14 +73,14 @@ pub struct Duty {
     pub oldest: Option<u64>,
 }
 
-/// A thread that lets others go first as long as nobody waits for it.
+/// An executor that lets others go first as long as nobody waits for it.
 #[derive(Debug)]
 pub struct ExecutorPriority {
-    scheduled: Scheduled,
+    process: u32,
     /// The node has sent nothing lately, and is not the sequencer.
     is_silent: bool,
-    /// How it is scheduled when it does not yield; `None`: it has to stay as it is.
-    usual: Option<Policy>,
+    /// Otherwise it has to stay as it is.
+    may_yield: bool,
     yields: Yields,
     /// Outputs sent until the last look, and when there was a new one.
     sent: u64,
@@ -106,37 +92,20 @@ pub struct ExecutorPriority {
 }
 
 impl ExecutorPriority {
-    /// From now on, `thread` yields to others, provided that this can be undone later, which needs `CAP_SYS_NICE`. `yields`
-    /// shows the current state.
-    #[must_use]
-    pub fn new(thread: JoinHandle<()>, helpers: Vec<JoinHandle<()>>, yields: Yields, now: u64) -> ExecutorPriority {
-        ExecutorPriority::of(Scheduled::Threads(thread, helpers), yields, now)
-    }
-
-    /// The same for the executor in this `process`, if it has one of its own.
-    pub(super) fn of_process(process: Option<u32>, yields: Yields, now: u64) -> ExecutorPriority {
-        ExecutorPriority::of(process.map_or(Scheduled::Nothing, Scheduled::Process), yields, now)
-    }
-
-    fn of(scheduled: Scheduled, yields: Yields, now: u64) -> ExecutorPriority {
+    /// From now on, the executor in `process` yields to others, provided that this can be undone later, which needs `CAP_SYS_NICE`.
+    /// `yields` shows the current state.
+    pub(super) fn of(process: u32, yields: Yields, now: u64) -> ExecutorPriority {
         // Tried, not asked for: in a container the capability may be there and mean nothing, and a thread that cannot be
         // stopped from yielding starves.
         let may = getpriority_process(None)
             .and_then(|own| setpriority_process(None, LEAST_NICE).and_then(|()| setpriority_process(None, own)));
-        let may = may.ok().filter(|()| !matches!(scheduled, Scheduled::Nothing));
-        let thread = match &scheduled {
-            Scheduled::Threads(thread, _) => thread.as_pthread_t(),
-            Scheduled::Process(_) | Scheduled::Nothing => thread_native_id(),
-        };
-        let policy = thread_schedule_policy_param(thread).map(|(policy, _)| policy);
-        let usual = match policy {
-            Ok(ThreadSchedulePolicy::Normal(policy)) if may.is_some() && policy != Policy::Idle => Some(policy),
-            _ => None, // it may not, or whoever started the node chose another scheduler for it
-        };
+        // Whoever started the node may have chosen another scheduler for it.
+        let policy = thread_schedule_policy_param(thread_native_id()).map(|(policy, _)| policy);
+        let is_usual = matches!(policy, Ok(ThreadSchedulePolicy::Normal(policy)) if policy != Policy::Idle);
         let mut priority = ExecutorPriority {
-            scheduled,
+            process,
             is_silent: false,
-            usual,
+            may_yield: may.is_ok() && is_usual,
             yields,
             sent: 0,
             sent_at: now,
@@ -171,46 +140,20 @@ impl ExecutorPriority {
         self.set(false);
     }
 
-    /// Wait until the thread has ended, and return its helpers. A panic in it was reported by the panic hook already.
-    pub fn join(mut self) -> Vec<JoinHandle<()>> {
-        self.end();
-        let Scheduled::Threads(thread, helpers) = self.scheduled else {
-            return Vec::new();
-        };
-        let _ = thread.join();
-        helpers
-    }
-
     /// It never yields again.
     pub(super) fn end(&mut self) {
         self.set(false);
-        self.usual = None;
+        self.may_yield = false;
     }
 
     fn set(&mut self, yields: bool) {
-        let Some(usual) = self.usual else { return };
-        if yields == self.yields.now() {
+        if !self.may_yield || yields == self.yields.now() {
             return;
         }
-        let policy = ThreadSchedulePolicy::Normal(if yields { Policy::Idle } else { usual });
-        // The library sets the policy of the thread it is told, but the niceness of the thread that calls it.
-        let own = getpriority_process(None);
-        let set = |thread: &JoinHandle<()>| {
-            set_thread_priority_and_policy(thread.as_pthread_t(), ThreadPriority::Max, policy)
-        };
-        let changed = match &self.scheduled {
-            Scheduled::Threads(thread, helpers) => std::iter::once(thread)
-                .chain(helpers)
-                .try_for_each(set)
-                .map_err(io::Error::other),
-            Scheduled::Process(process) => set_process(*process, yields),
-            Scheduled::Nothing => Ok(()),
-        };
-        match changed {
+        match set_process(self.process, yields) {
             Ok(()) => self.yields.0.store(yields, Ordering::Relaxed),
             Err(error) => tracing::debug!(%error, yields, "cannot change the executor's scheduling"),
         }
-        let _ = own.and_then(|own| setpriority_process(None, own)); // it was allowed to be so nice
     }
 }
 
@@ -227,33 +170,28 @@ fn set_process(process: u32, is_idle: bool) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use std::sync::mpsc::channel;
+    use std::process::{Child, Command, Stdio};
 
-    /// A thread that yields until its sender is dropped.
-    fn priority(now: u64) -> (ExecutorPriority, std::sync::mpsc::Sender<()>) {
-        let (end, ended) = channel();
-        let ended = Arc::new(std::sync::Mutex::new(ended));
-        let wait = move || assert!(ended.lock().unwrap().recv().is_err(), "nobody sends");
-        let [thread, helper] = [wait.clone(), wait].map(std::thread::spawn);
-        (ExecutorPriority::new(thread, vec![helper], Yields::default(), now), end)
+    use super::*;
+
+    /// A process that yields, and ends when somebody waits for it.
+    fn priority(now: u64) -> (ExecutorPriority, Child) {
+        let child = Command::new("cat").stdin(Stdio::piped()).spawn().unwrap();
+        (ExecutorPriority::of(child.id(), Yields::default(), now), child)
     }
 
+    /// The policy is field 41 in proc_pid_stat(5), and the name is field 2.
     fn is_idle(priority: &ExecutorPriority) -> bool {
-        let Scheduled::Threads(thread, helpers) = &priority.scheduled else {
-            unreachable!()
-        };
-        let (policy, _) = thread_schedule_policy_param(thread.as_pthread_t()).unwrap();
-        let (of_helper, _) = thread_schedule_policy_param(helpers[0].as_pthread_t()).unwrap();
-        assert_eq!(of_helper, policy);
-        policy == ThreadSchedulePolicy::Normal(Policy::Idle)
+        let stat = fs::read_to_string(format!("/proc/{}/stat", priority.process)).unwrap();
+        let policy = stat.rsplit_once(") ").unwrap().1.split(' ').nth(41 - 3).unwrap();
+        policy.parse() == Ok(libc::SCHED_IDLE)
     }
 
     #[test]
-    fn a_thread_yields_while_nobody_waits_for_it() {
+    fn an_executor_yields_while_nobody_waits_for_it() {
         let own = getpriority_process(None).unwrap();
-        let (mut priority, end) = priority(0);
-        let may = priority.usual.is_some(); // without permission it stays as it is, and says so
+        let (mut priority, mut child) = priority(0);
+        let may = priority.may_yield; // without permission it stays as it is, and says so
         let mut expect = |what: &str, at: u64, sent: u64, leads: bool, oldest: Option<u64>, yields: bool| {
             priority.look(Duty { sent, leads, oldest }, at);
             assert_eq!(priority.yields.now(), yields && may, "{what}");
@@ -272,13 +210,13 @@ mod tests {
         expect("it gets on", late, 1, false, Some(late), false);
         expect("it has caught up", late, 1, false, None, true);
         assert_eq!(getpriority_process(None).unwrap(), own, "the caller's is what it was");
-        drop(end);
-        priority.join();
+        priority.end();
+        child.wait().unwrap();
     }
 
     #[test]
-    fn a_thread_that_somebody_waits_for_hurries_at_once() {
-        let (mut priority, end) = priority(0);
+    fn an_executor_that_somebody_waits_for_hurries_at_once() {
+        let (mut priority, mut child) = priority(0);
         priority.hurry(5);
         assert!(!priority.yields.now() && !is_idle(&priority));
         let idle = Duty {
@@ -289,22 +227,16 @@ mod tests {
         priority.look(idle, 5 + HURRIES_FOR - 1);
         assert!(!is_idle(&priority), "for a while");
         priority.look(idle, 5 + HURRIES_FOR);
-        assert_eq!(is_idle(&priority), priority.usual.is_some());
-        drop(end);
-        priority.join();
+        assert_eq!(is_idle(&priority), priority.may_yield);
+        priority.end();
+        child.wait().unwrap();
     }
 
     #[test]
-    fn an_ended_thread_is_harmless() {
-        let (mut priority, end) = priority(0);
-        drop(end);
-        let Scheduled::Threads(thread, _) = &priority.scheduled else {
-            unreachable!()
-        };
-        while !thread.is_finished() {
-            std::thread::yield_now();
-        }
+    fn an_ended_executor_is_harmless() {
+        let (mut priority, mut child) = priority(0);
+        child.kill().and_then(|()| child.wait()).unwrap();
         priority.hurry(1);
-        priority.join();
+        assert_eq!(priority.yields.now(), priority.may_yield, "nothing was changed");
     }
 }

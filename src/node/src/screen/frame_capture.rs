@@ -115,10 +115,6 @@ impl FrameCapture {
         }
     }
 
-    pub(crate) fn into_seats(self) -> Seats {
-        self.seats
-    }
-
     /// The guest ran an entry, with input for the seats `used`.
     pub fn ran(&mut self, used: impl Iterator<Item = u8>) {
         self.views.iter_mut().for_each(|view| view.glances_left = GLANCES);

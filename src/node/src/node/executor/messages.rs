@@ -243,7 +243,7 @@ pub(super) enum Ask {
     CrashesFile,
 }
 
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Serialize, Deserialize)]
 pub(super) struct CopyState {
     /// The checkpoint on which its next one can build.
     pub base: Option<Index>,

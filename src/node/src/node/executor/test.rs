@@ -3,6 +3,8 @@
 #[path = "../../../../guest/src/state/test/story.rs"]
 pub(super) mod story;
 
+use std::os::fd::AsFd;
+use std::path::Path;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
@@ -10,8 +12,10 @@ use netbridge::ingress::{Ingress, Mode};
 use netbridge::limits::Limits;
 use netbridge::{Mac, Tap};
 use nix::sched::{CloneFlags, unshare};
+use quorate_guest::copy::{Directory, LocalCopy};
 use quorate_guest::state::{DeviceConfig, Guest, NetworkConfig};
 use quorate_protocol::log::{AgreedTime, Button, Grant, Payload, Term};
+use tempfile::TempDir;
 
 use super::*;
 use crate::node::capture::Capture;
@@ -19,8 +23,69 @@ use crate::node::edge::{Edge, Uplinks};
 use crate::node::egress::{Gate, Sent};
 use story::{Story, definition, make_fragile, typed};
 
+/// The test that is an executor if it has the argument [`AS_EXECUTOR`]. The harness takes that for a filter that matches nothing.
+const EXECUTOR_TEST: &str = "node::executor::test::an_executor_is_a_process_that_ends_with_its_guest";
+const AS_EXECUTOR: &str = "as-executor";
+
+/// This program. Its harness prints before the test begins, so the standard output and error change places until then.
+fn program() -> std::process::Command {
+    let mut shell = std::process::Command::new("/bin/sh");
+    shell
+        .args(["-c", r#"exec "$0" "$@" 3>&1 1>&2 2>&3 3>&-"#])
+        .arg(std::env::current_exe().unwrap());
+    shell.args(["--exact", "--nocapture", EXECUTOR_TEST, AS_EXECUTOR]);
+    shell
+}
+
+fn be_executor() -> ! {
+    let news = std::io::stderr().as_fd().try_clone_to_owned().unwrap();
+    nix::unistd::dup2_stderr(std::io::stdout()).unwrap();
+    nix::unistd::dup2_stdout(news).unwrap();
+    main().unwrap();
+    std::process::exit(0)
+}
+
+/// Each guest in an executor of these tests fails when it prints `!`.
+pub(super) fn fragile(mut guest: Guest) -> Guest {
+    make_fragile(guest.machine_mut());
+    guest
+}
+
+/// It puts guests into processes of this program.
+pub(super) fn builder() -> InExecutor {
+    start_launcher(program).unwrap();
+    InExecutor { is_polite: false }
+}
+
+/// A node's copy in `root`, for the log that begins with `genesis`.
+pub(super) fn empty_copy(root: &Path, genesis: &Entry) -> Arc<LocalCopy> {
+    let directory = Directory::of(root, "door");
+    directory.begin(genesis).unwrap();
+    LocalCopy::empty(&directory).unwrap()
+}
+
+fn first_guest(root: &Path, genesis: &Entry) -> GuestProcess {
+    let copy = empty_copy(root, genesis);
+    builder()
+        .first(copy, (&definition(), &[NetworkConfig::L2]), None, genesis)
+        .unwrap()
+}
+
+#[test]
+fn an_executor_is_a_process_that_ends_with_its_guest() {
+    if std::env::args().any(|argument| argument == AS_EXECUTOR) {
+        be_executor();
+    }
+    let root = tempfile::tempdir().unwrap();
+    let guest = first_guest(root.path(), &Story::new().last);
+    let process = Path::new("/proc").join(guest.process().to_string());
+    assert!(guest.process() != std::process::id() && process.exists());
+    drop(guest);
+    assert!(!process.exists());
+}
+
 /// An executor with a fragile guest, and a TAP in a network of its own; `None` where that may not be made, which is said.
-fn executor(genesis: &Entry) -> Option<(Executor, Receiver<Report>)> {
+fn executor(genesis: &Entry) -> Option<(TempDir, Executor, Receiver<Report>)> {
     if let Err(error) = unshare(CloneFlags::CLONE_NEWNET) {
         skip::skip(&format!("a network namespace: {error}"));
         return None;
@@ -54,27 +119,18 @@ fn executor(genesis: &Entry) -> Option<(Executor, Receiver<Report>)> {
         Arc::new(Sent::default()),
         Duration::from_secs(1),
     );
-    let mut guest = Guest::new(&definition(), &[NetworkConfig::L2], None, genesis).unwrap();
-    make_fragile(guest.machine_mut());
-    let (to, reports) = channel();
+    let (root, (to, reports)) = (tempfile::tempdir().unwrap(), channel());
+    let (guest, seats) = (first_guest(root.path(), genesis), Seats::new("test", 0).0);
     let report = move |report| drop(to.send(report));
-    let frame_capture = FrameCapture::new(crate::screen::Seats::new("test", 0).0);
-    let executor = Executor::start(
-        NodeId(0),
-        RunningGuest::new(guest),
-        egress,
-        Release::Commit,
-        frame_capture,
-        report,
-    )
-    .unwrap();
-    Some((executor, reports))
+    let mut executor = Executor::run((NodeId(0), Release::Commit), guest, egress, seats, report).unwrap();
+    executor.hurry(); // no main loop would raise its priority on a busy host
+    Some((root, executor, reports))
 }
 
 #[test]
-fn the_thread_survives_a_machine_that_fails() {
+fn the_executor_survives_a_machine_that_fails() {
     let mut story = Story::new();
-    let Some((mut executor, reports)) = executor(&story.last) else {
+    let Some((_root, mut executor, reports)) = executor(&story.last) else {
         return;
     };
     let mut apply = |executor: &mut Executor, payloads: Vec<Payload>| {
@@ -93,7 +149,11 @@ fn the_thread_survives_a_machine_that_fails() {
     assert_eq!(report.stopped.map(|stopped| stopped.index), Some(Index(2)));
     assert_eq!(report.vote, Some(digest(&mut executor)));
     let report = apply(&mut executor, vec![Payload::Snapshot { uploader: NodeId(0) }]);
-    assert!(report.stopped.is_some() && report.snapshot.is_some());
+    assert!(report.stopped.is_some() && report.snapshot_ns.is_some());
+    let (reply, evidence) = oneshot::channel();
+    executor.command(Command::Evidence { reply }).unwrap();
+    let draft = evidence.blocking_recv().unwrap();
+    assert_eq!((draft.index, draft.digest), (Index(3), digest(&mut executor).digest));
     let report = apply(&mut executor, vec![Payload::Button(Button::Reset), typed("well")]);
     assert_eq!((report.stopped, &*report.serial[0].bytes), (None, &b"well"[..]));
     assert_eq!(digest(&mut executor).index, Index(4));
@@ -116,7 +176,7 @@ fn after(last: &Entry, until_ms: u64) -> Entry {
 #[test]
 fn a_digest_that_is_asked_for_between_repeats_is_that_of_the_next_entry() {
     let [genesis, first, second] = quiet_log();
-    let Some((mut executor, reports)) = executor(&genesis) else {
+    let Some((_root, mut executor, reports)) = executor(&genesis) else {
         return;
     };
     let mut replayed = Guest::new(&definition(), &[NetworkConfig::L2], None, &genesis).unwrap();

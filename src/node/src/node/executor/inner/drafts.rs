@@ -72,17 +72,12 @@ impl Drafts {
     }
 }
 
-/// Sends what has changed in `guest` since `base`. The node has the blocks that are in `slots`.
-pub(super) fn send_whole(
-    line: &Line,
-    (guest, slots): (&mut Guest, Option<&Arc<Slots>>),
-    base: Base<'_>,
-    record: &mut Record,
-) {
-    let ((base, mark), digest) = (base.unzip(), guest.current_digest().digest);
-    let (outline, description) = outline(guest, base, record);
+/// Sends all of the state of `guest`. The node has the blocks that are in `slots`.
+pub(super) fn send_whole(line: &Line, guest: &mut Guest, slots: &Arc<Slots>, record: &mut Record) {
+    let digest = guest.current_digest().digest;
+    let (outline, description) = outline(guest, None, record);
     line.tell(&News::Whole(outline, digest), &description);
-    for Batch { blocks, tail } in batches(guest.changed_since(mark), slots) {
+    for Batch { blocks, tail } in batches(guest.changed_since(None), slots) {
         line.tell(&News::Blocks(blocks), &tail);
     }
     line.flush();
@@ -103,10 +98,7 @@ fn outline(guest: &Guest, base: Option<Index>, record: &mut Record) -> (Box<Outl
 }
 
 /// The last one is empty.
-fn batches<'a>(
-    mut blocks: impl Iterator<Item = parts::Block<'a>>,
-    slots: Option<&Arc<Slots>>,
-) -> impl Iterator<Item = Batch> {
+fn batches<'a>(mut blocks: impl Iterator<Item = parts::Block<'a>>, slots: &Arc<Slots>) -> impl Iterator<Item = Batch> {
     let mut has_ended = false;
     let next = move || {
         let mut batch = Batch::default();
@@ -114,11 +106,11 @@ fn batches<'a>(
             && let Some(block) = blocks.next()
         {
             let place = place(block.space, block.number, block.hash);
-            match (block.contents, slots) {
-                (Some(Contents::Scratch(slot)), Some(slots)) if let Some(number) = slot.lend().number_in(slots) => {
+            match block.contents {
+                Some(Contents::Scratch(slot)) if let Some(number) = slot.lend().number_in(slots) => {
                     batch.add_slot(place, (number, 0));
                 }
-                (contents, _) => batch.add(place, contents.map(Contents::bytes).as_deref().map(|it| &it[..])),
+                contents => batch.add(place, contents.map(Contents::bytes).as_deref().map(|it| &it[..])),
             }
         }
         (!std::mem::replace(&mut has_ended, batch.blocks.is_empty())).then_some(batch)
@@ -128,7 +120,7 @@ fn batches<'a>(
 
 fn send_parts(mut socket: &UnixStream, slots: &Arc<Slots>, (disks, memory, digest): Job) -> io::Result<()> {
     let mut send = |part: DraftPart, tail: &[u8]| socket.write_all(&frame(&part, tail));
-    for Batch { blocks, tail } in batches(disks.blocks().fuse(), Some(slots)) {
+    for Batch { blocks, tail } in batches(disks.blocks().fuse(), slots) {
         send(DraftPart::Disks(blocks), &tail)?;
     }
     drop(disks);

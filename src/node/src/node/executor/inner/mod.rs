@@ -37,16 +37,10 @@ use drafts::Drafts;
 use line::Line;
 
 pub(super) use disks::READ_BYTES_MAX;
-pub use warm::RunningGuest;
+use warm::RunningGuest;
 
 /// That of a Rust program that has panicked.
 pub(super) const PANIC_EXIT: i32 = 101;
-
-/// The executor's ends of the two pairs of sockets.
-pub(super) struct Sockets {
-    pub calls: UnixStream,
-    pub news: UnixStream,
-}
 
 /// Be the executor of the node that has started this process. Its sockets are the standard input and output.
 ///
@@ -57,39 +51,27 @@ pub fn main() -> io::Result<()> {
     // A terminal or a service manager may signal all processes. The node needs its guest until it has ended.
     SigSet::from_iter([Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP]).thread_block()?;
     nix::sys::prctl::set_name(c"quorate-guest")?;
-    let sockets = Sockets {
-        calls: io::stdin().as_fd().try_clone_to_owned()?.into(),
-        news: io::stdout().as_fd().try_clone_to_owned()?.into(),
-    };
+    let calls = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
+    let news = UnixStream::from(io::stdout().as_fd().try_clone_to_owned()?);
     nix::unistd::dup2_stdout(io::stderr())?;
-    serve(sockets, None).map(std::mem::forget) // the kernel frees its memory sooner
-}
-
-/// Confines this thread, and answers calls until the node hangs up. `warm`: the guest, if the node does not have it built here.
-pub(super) fn serve(sockets: Sockets, warm: Option<RunningGuest>) -> io::Result<Option<RunningGuest>> {
     let executor = Executor {
-        drafts: Arc::new(sockets.calls.try_clone()?),
-        calls: Frames::new(sockets.calls, u64::MAX),
-        line: Arc::new(Line::new(sockets.news)),
+        drafts: Arc::new(calls.try_clone()?),
+        calls: Frames::new(calls, u64::MAX),
+        line: Arc::new(Line::new(news)),
         cores: helpers::cores(),
         borrowed: None,
         comparing: None,
-        warm,
+        warm: None,
     };
     machine::open_host_files();
-    confine_this_thread();
-    let thread = std::thread::Builder::new()
-        .name("executor".into())
-        .spawn(|| executor.run())?;
-    thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
-}
-
-/// For each thread that runs a guest, unless a confined one has started it.
-fn confine_this_thread() {
     crash::runs_guest();
     if let Err(error) = confine::as_executor() {
         tracing::warn!(%error, "what runs the guest is not confined: it keeps all permissions of the node");
     }
+    let thread = std::thread::Builder::new()
+        .name("executor".into())
+        .spawn(|| executor.run())?;
+    thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
 struct Executor {
@@ -103,12 +85,16 @@ struct Executor {
 }
 
 impl Executor {
-    fn run(mut self) -> io::Result<Option<RunningGuest>> {
+    /// Answers calls until the node hangs up.
+    fn run(mut self) -> io::Result<()> {
         crash::runs_guest();
         loop {
             match self.calls.next().and_then(|call| self.answer(call)) {
                 Ok(()) => {}
-                Err(error) if matches!(error.kind(), UnexpectedEof | ConnectionReset) => return Ok(self.warm),
+                Err(error) if matches!(error.kind(), UnexpectedEof | ConnectionReset) => {
+                    std::mem::forget(self.warm); // the kernel frees its memory sooner
+                    return Ok(());
+                }
                 Err(error) => return Err(error),
             }
         }
@@ -159,7 +145,9 @@ impl Executor {
         };
         let slots = Arc::clone(&borrowed.slots);
         let drafts = Drafts::start(Arc::clone(&self.line), slots, Arc::clone(&self.drafts))?;
-        self.warm = Some(RunningGuest::in_executor(guest, drafts, self.cores));
+        #[cfg(test)]
+        let guest = super::test::fragile(guest);
+        self.warm = Some(RunningGuest::new(guest, drafts, self.cores));
         self.borrowed = Some(borrowed);
         Ok(())
     }

@@ -1,12 +1,10 @@
 //! A guest with all that an executor needs beside it. It can pass from a shadow to an executor, and from one executor to the next.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use machine::Definition;
 use machine::state::parts::{BLOCK_BYTES, Mark};
 use quorate_guest::checkpoint::Record;
-use quorate_guest::copy::LocalCopy;
 use quorate_guest::copy::drafter::Wait;
 use quorate_guest::files::helpers;
 use quorate_guest::state::{Guest, GuestError, LateDigest, NetworkConfig};
@@ -14,7 +12,6 @@ use quorate_host::crash;
 use quorate_protocol::log::{Entry, Index};
 use quorate_protocol::replica::{Unsaved, Written};
 
-use super::confine_this_thread;
 use super::digests::Digests;
 use super::drafts::{self, Drafts};
 use super::line::Line;
@@ -24,13 +21,12 @@ use crate::node::executor::messages::{Ask, CopyState};
 const MARKS_MAX: usize = 16;
 
 /// A guest that is ready to run.
-pub struct RunningGuest {
+pub(super) struct RunningGuest {
     /// The guest.
     pub guest: Guest,
     /// Where memory and disks were at snapshots that a later one may build on.
     marks: BTreeMap<Index, Mark>,
-    /// `None`: its disks do not write into a node's copy.
-    drafts: Option<Drafts>,
+    drafts: Drafts,
     pub(super) digests: Digests,
     /// The checkpoint that the next snapshot should build on is not in the database.
     base_lost: bool,
@@ -39,26 +35,9 @@ pub struct RunningGuest {
 }
 
 impl RunningGuest {
-    /// Call this on a thread that is not confined.
-    #[must_use]
-    pub fn new(guest: Guest) -> RunningGuest {
-        helpers::start(guest.machine(), confine_this_thread);
-        RunningGuest::with(guest, None)
-    }
-
-    /// The same for a guest whose disks write into `copy`. Only a node keeps checkpoints there.
-    #[must_use]
-    pub fn with_copy(guest: Guest, _copy: Arc<LocalCopy>) -> RunningGuest {
-        RunningGuest::new(guest)
-    }
-
     /// Call this on an executor's thread, whose process has so many `cores`.
-    pub(super) fn in_executor(guest: Guest, drafts: Drafts, cores: usize) -> RunningGuest {
+    pub(super) fn new(mut guest: Guest, drafts: Drafts, cores: usize) -> RunningGuest {
         helpers::start_for(cores, guest.machine(), crash::runs_guest);
-        RunningGuest::with(guest, Some(drafts))
-    }
-
-    fn with(mut guest: Guest, drafts: Option<Drafts>) -> RunningGuest {
         // The first digest reads all memory: now, not while a client waits. A guest from a checkpoint is what is stored.
         let start = guest.current_digest().index;
         RunningGuest {
@@ -128,14 +107,8 @@ impl RunningGuest {
         }
     }
 
-    /// `entry` asks every node for its state, which has this `digest`. A guest without a copy sends only a draft that `is_mine` to store.
-    pub(super) fn draft(
-        &mut self,
-        line: &Line,
-        (entry, digest): (&Entry, LateDigest),
-        is_mine: bool,
-        record: &mut Record,
-    ) {
+    /// `entry` asks every node for its state, which has this `digest`. The draft `is_mine` if this node is to store it.
+    pub(super) fn draft(&mut self, (entry, digest): (&Entry, LateDigest), is_mine: bool, record: &mut Record) {
         // After the final draft, and during a pause, the guest has nothing to wait for.
         let mut wait = Wait::Briefly;
         if entry.grant.ticks == 0 {
@@ -150,26 +123,19 @@ impl RunningGuest {
         // But after a switch at which all nodes took over a whole state, none has such a mark.
         let is_newer = stored < self.marks.keys().next().copied();
         let uploads = is_mine && (self.base_lost || is_newer || base.is_some() == stored.is_some());
-        let marked = |index: Index| (index, &self.marks[&index]);
-        match &self.drafts {
-            None if uploads => drafts::send_whole(line, (&mut self.guest, None), base.map(marked), record),
-            None => _ = self.guest.current_digest(),
-            // Its next draft has these changes, too. If too many nodes leave this one out, the sequencer asks again.
-            Some(_) if copy.is_busy => {}
-            Some(drafts) => {
-                // One snapshot serves both: what changed since an earlier mark includes what changed since a later one.
-                let base = if uploads { base } else { kept };
-                let since = base.zip(kept.min(base).map(|since| marked(since).1));
-                drafts.begin(&mut self.guest, since, (digest, uploads), record);
-            }
+        // The next draft of a busy copy has these changes, too. If too many nodes leave this one out, the sequencer asks again.
+        if !copy.is_busy {
+            // One snapshot serves both: what changed since an earlier mark includes what changed since a later one.
+            let base = if uploads { base } else { kept };
+            let since = base.zip(kept.min(base).map(|since| &self.marks[&since]));
+            self.drafts.begin(&mut self.guest, since, (digest, uploads), record);
         }
         self.mark();
     }
 
     /// Sends all of its state.
     pub(super) fn send_whole(&mut self, line: &Line, record: &mut Record) {
-        let slots = self.drafts.as_ref().map(|drafts| &drafts.slots);
-        drafts::send_whole(line, (&mut self.guest, slots), None, record);
+        drafts::send_whole(line, &mut self.guest, &self.drafts.slots, record);
     }
 
     /// What the guest has written to its disks.
@@ -185,8 +151,7 @@ impl RunningGuest {
     }
 
     fn copy(&self, wait: Wait) -> CopyState {
-        let ask = |drafts: &Drafts| drafts.line.ask(Ask::Copy(wait), &[], &mut []);
-        self.drafts.as_ref().map(ask).unwrap_or_default()
+        self.drafts.line.ask(Ask::Copy(wait), &[], &mut [])
     }
 
     /// The newest mark that is not after the checkpoint of the `copy`.

@@ -308,7 +308,7 @@ impl Work<'_> {
                     let digest = vote.clone().expect("a draft is voted on");
                     // An uploader votes when it is done.
                     let uploads = *uploader == self.me && !self.crashes.abstains(entry.index);
-                    self.warm.draft(self.line, (entry, digest), uploads, &mut self.record);
+                    self.warm.draft((entry, digest), uploads, &mut self.record);
                     draft_ns = Some(u64::try_from(stands.elapsed().as_nanos()).unwrap_or(u64::MAX));
                 }
                 ClusterEvent::Stored(index, _) => {

@@ -9,7 +9,6 @@ use machine::state::parts::Space;
 use quorate_guest::checkpoint::place;
 use quorate_guest::copy::LocalCopy;
 use quorate_guest::copy::builder::{Assembling, Builder, Plan};
-use quorate_guest::copy::lending::Lending;
 use quorate_guest::state::{Guest, GuestError, NetworkConfig};
 use quorate_protocol::log::Entry;
 use quorate_protocol::replica::cluster_state::ClusterState;
@@ -54,8 +53,7 @@ impl InExecutor {
         origin: Origin,
         tail: &[u8],
     ) -> GuestProcess {
-        let mut guest = GuestProcess::new(Connection::open(), agreed);
-        guest.files.lending = Some(Arc::new(Lending::of(copy)));
+        let mut guest = GuestProcess::new(Connection::open(), agreed, copy);
         let build = Build {
             supply: guest.files.supply(definition, networks, true),
             origin,

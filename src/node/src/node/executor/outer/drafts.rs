@@ -102,11 +102,7 @@ impl Drafts {
 }
 
 /// Adds `blocks` to `draft`. The executor has borrowed their slots from `lending`.
-pub(super) fn add(
-    draft: &mut Draft,
-    (blocks, mut tail): (&[Block], &[u8]),
-    lending: Option<&Lending>,
-) -> io::Result<()> {
+pub(super) fn add(draft: &mut Draft, (blocks, mut tail): (&[Block], &[u8]), lending: &Lending) -> io::Result<()> {
     for &Block { place, held } in blocks {
         if !is_possible(&place) || has_contents(&place) == matches!(held, Held::Nowhere) {
             return Err(invalid("an impossible block"));
@@ -118,7 +114,7 @@ pub(super) fn add(
                 draft.contents.extend_from_slice(take_contents(&mut tail)?);
             }
             Held::InSlot { number, .. } => {
-                let lent = lending.and_then(|lending| lending.loans().contents(number));
+                let lent = lending.loans().contents(number);
                 draft
                     .lent
                     .push((place, lent.ok_or_else(|| invalid("a slot that it does not have"))?));
@@ -149,7 +145,7 @@ impl Rest for Parts {
     fn add_disks(&mut self, draft: &mut Draft) -> Option<()> {
         self.lending.compact(); // the last draft has shared them
         let mut add_some = |part: DraftPart, tail: &[u8]| match part {
-            DraftPart::Disks(blocks) => add(draft, (&blocks, tail), Some(&self.lending)).map(|()| blocks.len()),
+            DraftPart::Disks(blocks) => add(draft, (&blocks, tail), &self.lending).map(|()| blocks.len()),
             _ => Err(invalid("a draft without disks")),
         };
         while self.next(&mut add_some)? > 0 {}

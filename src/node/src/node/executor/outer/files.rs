@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use machine::Definition;
 use machine::disk::{BLOCK_BYTES, Disk, Image};
+use quorate_guest::copy::LocalCopy;
 use quorate_guest::copy::lending::Lending;
 use quorate_guest::state::NetworkConfig;
 use serde::Serialize;
@@ -18,18 +19,27 @@ use crate::node::executor::frames::{frame, invalid, put_head};
 use crate::node::executor::inner::READ_BYTES_MAX;
 use crate::node::executor::supply::Supply;
 
-#[derive(Default)]
 pub(super) struct Files {
     /// Until the executor drops them.
     pub images: BTreeMap<u32, Arc<dyn Image>>,
     images_given: u32,
-    /// `None`: the guest has files of its own.
-    pub lending: Option<Arc<Lending>>,
+    pub lending: Arc<Lending>,
     pub crashes: Option<File>,
     buffer: Vec<u8>,
 }
 
 impl Files {
+    /// Of a guest whose disks write into `copy`.
+    pub(super) fn of(copy: Arc<LocalCopy>) -> Files {
+        Files {
+            images: BTreeMap::new(),
+            images_given: 0,
+            lending: Arc::new(Lending::of(copy)),
+            crashes: None,
+            buffer: Vec::new(),
+        }
+    }
+
     /// From now on, the executor can read the images of `definition`.
     pub(super) fn supply(
         &mut self,
@@ -42,10 +52,6 @@ impl Files {
             self.images_given += 1;
             self.images_given - 1
         })
-    }
-
-    pub(super) fn lending(&self) -> io::Result<&Arc<Lending>> {
-        self.lending.as_ref().ok_or_else(|| invalid("it has no copy"))
     }
 
     pub(super) fn read_image(&mut self, mut to: &UnixStream, image: u32, offset: u64, bytes: u32) -> io::Result<()> {
@@ -64,7 +70,7 @@ impl Files {
     }
 
     pub(super) fn read_slot(&self, mut to: &UnixStream, slot: u32) -> io::Result<()> {
-        let contents = self.lending()?.loans().contents(slot);
+        let contents = self.lending.loans().contents(slot);
         let contents = contents.ok_or_else(|| invalid("a read outside of its disks"))?;
         to.write_all(&frame(&(), &contents.read()))
     }
@@ -72,11 +78,11 @@ impl Files {
     pub(super) fn store(&self, to: &UnixStream, hashes: &[[u8; 32]], contents: &[u8]) -> io::Result<()> {
         let (contents, _) = contents.as_chunks::<BLOCK_BYTES>();
         let blocks = Vec::from_iter(hashes.iter().copied().zip(contents));
-        answer(to, &self.lending()?.store(&blocks))
+        answer(to, &self.lending.store(&blocks))
     }
 
     pub(super) fn give_blocks(&self, to: &UnixStream) -> io::Result<()> {
-        descriptors::give(to, Some(self.lending()?.reader()?.as_fd()))
+        descriptors::give(to, Some(self.lending.reader()?.as_fd()))
     }
 
     pub(super) fn give_crashes(&mut self, to: &UnixStream) -> io::Result<()> {

@@ -22,7 +22,6 @@ use super::drafts::{self, Drafts};
 use super::files::{Files, answer};
 use super::launch::Connection;
 use crate::node::executor::frames::invalid;
-use crate::node::executor::inner::RunningGuest;
 use crate::node::executor::messages::{Ask, Call, Compared, CopyState, Facts, News, Outline};
 use crate::node::executor::supply::Refusal;
 
@@ -123,11 +122,11 @@ pub(in crate::node) struct GuestProcess {
 }
 
 impl GuestProcess {
-    pub(super) fn new(connection: Connection, agreed: Agreed) -> GuestProcess {
+    pub(super) fn new(connection: Connection, agreed: Agreed, copy: Arc<LocalCopy>) -> GuestProcess {
         GuestProcess {
             connection,
             drafts: None,
-            files: Files::default(),
+            files: Files::of(copy),
             agreed,
             known: Known::default(),
             crashes: Vec::new(),
@@ -143,23 +142,7 @@ impl GuestProcess {
         self
     }
 
-    /// Gives `warm` to an executor in this process.
-    pub(in crate::node::executor) fn on_thread(warm: RunningGuest) -> io::Result<GuestProcess> {
-        let agreed = Agreed::at(
-            warm.guest.applied(),
-            warm.guest.chain(),
-            warm.guest.cluster_state().clone(),
-        );
-        Ok(GuestProcess::new(Connection::to_thread(Some(warm))?, agreed).built())
-    }
-
-    /// The reverse. `None`: it is not in this process.
-    pub(in crate::node::executor) fn into_running(mut self) -> Option<RunningGuest> {
-        self.connection.close()
-    }
-
-    /// `None`: the executor is a thread.
-    pub(in crate::node) fn process(&self) -> Option<u32> {
+    pub(in crate::node) fn process(&self) -> u32 {
         self.connection.process
     }
 
@@ -260,7 +243,7 @@ impl GuestProcess {
     }
 
     pub(super) fn lending(&self) -> &Arc<Lending> {
-        self.files.lending.as_ref().expect("a node's guest has a copy")
+        &self.files.lending
     }
 
     /// From now on, its entries and drafts go to `keeping`.
@@ -326,11 +309,7 @@ impl GuestProcess {
         let News::Blocks(blocks) = self.next_news()? else {
             return Err(invalid("a state without blocks"));
         };
-        drafts::add(
-            draft,
-            (&blocks, self.connection.news.tail()),
-            self.files.lending.as_deref(),
-        )?;
+        drafts::add(draft, (&blocks, self.connection.news.tail()), &self.files.lending)?;
         Ok(!blocks.is_empty())
     }
 
@@ -341,7 +320,7 @@ impl GuestProcess {
                 News::Ask(ask) => self.answer(ask)?,
                 News::DropsImage(image) => drop(self.files.images.remove(&image)),
                 News::GivesBack(slots) => {
-                    let mut loans = self.files.lending()?.loans();
+                    let mut loans = self.files.lending.loans();
                     slots.into_iter().for_each(|slot| loans.take_back(slot));
                 }
                 news => return Ok(news),
@@ -359,7 +338,7 @@ impl GuestProcess {
             (Ask::CrashesFile, _) => files.give_crashes(to),
             (Ask::Copy(wait), Some(drafts)) => answer(to, &drafts.collect(wait, &self.agreed.cluster_state)),
             (Ask::Copy(_), None) => {
-                let base = files.lending()?.copy().base();
+                let base = files.lending.copy().base();
                 answer(to, &CopyState { base, is_busy: true })
             }
         }

@@ -5,7 +5,7 @@ use std::io::{self, BufRead, BufReader, Read};
 use std::net::Shutdown;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
-use std::os::unix::process::{CommandExt, ExitStatusExt};
+use std::os::unix::process::ExitStatusExt;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::OnceLock;
 use std::sync::mpsc::{Sender, SyncSender, channel, sync_channel};
@@ -22,7 +22,7 @@ use tracing::{error, info, warn};
 
 use super::Orders;
 use crate::node::executor::frames::{Frames, UNTRUSTED_BYTES_MAX};
-use crate::node::executor::inner::{self, PANIC_EXIT, RunningGuest, Sockets};
+use crate::node::executor::inner::PANIC_EXIT;
 
 /// The environment may have the database's password. An executor gets only what loaders and debugging tools read.
 const VARIABLES: [&str; 6] = ["LD_", "GLIBC_TUNABLES", "QEMU_", "RUST_BACKTRACE", "ASAN_", "UBSAN_"];
@@ -33,20 +33,19 @@ const EXITS_WITHIN: Duration = Duration::from_secs(5);
 /// The kernel gives at most its `net.core.wmem_max`.
 const SOCKET_BYTES: usize = 1 << 20;
 
-/// The way to a thread with the node's first priority, which all that it starts inherits. Without it, executors are threads.
+/// The way to a thread with the node's first priority, which all that it starts inherits.
 static LAUNCHER: OnceLock<Sender<SyncSender<io::Result<Connection>>>> = OnceLock::new();
 
-/// From now on, each guest of a node runs in a process `PROGRAM executor`, which must call [`main`](inner::main). Otherwise it runs on a
-/// thread, and shares its memory with the keys.
+/// Call this before a node runs. Each of its guests gets a process of `program`, which must call [`main`](crate::node::executor::main).
 ///
 /// # Errors
 /// The host cannot make a thread.
-pub fn use_processes() -> io::Result<()> {
+pub fn start_launcher(program: fn() -> Command) -> io::Result<()> {
     let (launcher, requests) = channel::<SyncSender<io::Result<Connection>>>();
     let launch = move || {
         requests
             .into_iter()
-            .for_each(|to| drop(to.send(Connection::to_process())))
+            .for_each(|to| drop(to.send(Connection::to_process(program()))))
     };
     thread::Builder::new().name("launcher".into()).spawn(launch)?;
     let _ = LAUNCHER.set(launcher); // there is one already
@@ -59,20 +58,18 @@ pub(super) struct Connection {
     pub news: Frames,
     /// Its drafts come here.
     pub calls: UnixStream,
-    /// `None`: it is a thread.
-    pub process: Option<u32>,
-    /// It waits for the executor's end.
-    thread: Option<JoinHandle<Option<RunningGuest>>>,
+    pub process: u32,
+    /// It waits for the executor's end. `None`: it has.
+    watcher: Option<JoinHandle<()>>,
 }
 
 impl Connection {
     /// To a new executor without a guest.
     pub(super) fn open() -> Connection {
         let (to, launched) = sync_channel(1);
-        let opened = match LAUNCHER.get().map(|launcher| launcher.send(to)) {
-            Some(_) => launched.recv().unwrap_or_else(|error| Err(io::Error::other(error))),
-            None => Connection::to_thread(None),
-        };
+        let launcher = LAUNCHER.get().expect("the launcher is started before the node");
+        let _ = launcher.send(to); // without a launcher, no answer comes
+        let opened = launched.recv().unwrap_or_else(|error| Err(io::Error::other(error)));
         opened.unwrap_or_else(|error| {
             end(
                 Exit::Temporary as i32,
@@ -81,63 +78,33 @@ impl Connection {
         })
     }
 
-    pub(super) fn to_thread(warm: Option<RunningGuest>) -> io::Result<Connection> {
-        let (mut connection, sockets) = Connection::unconnected()?;
-        let serve = || inner::serve(sockets, warm).ok().flatten();
-        connection.thread = Some(thread::Builder::new().name("watcher".into()).spawn(serve)?);
-        Ok(connection)
-    }
-
-    fn to_process() -> io::Result<Connection> {
-        let ((mut connection, sockets), (to, started)) = (Connection::unconnected()?, sync_channel(1));
-        // The process ends with the thread that has started it.
-        let keep = move || {
-            match spawn(sockets) {
-                Ok(child) => {
-                    executors().push(child.id());
-                    drop(to.send(Ok(child.id())));
-                    watch(child);
-                }
-                Err(error) => drop(to.send(Err(error))),
-            }
-            None
-        };
-        connection.thread = Some(thread::Builder::new().name("watcher".into()).spawn(keep)?);
-        connection.process = Some(started.recv().map_err(io::Error::other)??);
-        Ok(connection)
-    }
-
-    fn unconnected() -> io::Result<(Connection, Sockets)> {
+    fn to_process(program: Command) -> io::Result<Connection> {
         let ((calls, its_calls), (news, its_news)) = (UnixStream::pair()?, UnixStream::pair()?);
         for socket in [&calls, &its_calls, &news, &its_news] {
             rustix::net::sockopt::set_socket_send_buffer_size(socket, SOCKET_BYTES)?;
         }
-        let connection = Connection {
-            orders: Orders::start(calls.try_clone()?)?,
+        let (orders, (to, started)) = (Orders::start(calls.try_clone()?)?, sync_channel(1));
+        // The process ends with the thread that has started it.
+        let keep = move || match spawn(program, its_calls, its_news) {
+            Ok(child) => {
+                executors().push(child.id());
+                drop(to.send(Ok(child.id())));
+                watch(child);
+            }
+            Err(error) => drop(to.send(Err(error))),
+        };
+        let watcher = Some(thread::Builder::new().name("watcher".into()).spawn(keep)?);
+        Ok(Connection {
+            orders,
             news: Frames::new(news, UNTRUSTED_BYTES_MAX),
             calls,
-            process: None,
-            thread: None,
-        };
-        let (calls, news) = (its_calls, its_news);
-        Ok((connection, Sockets { calls, news }))
-    }
-
-    /// Ends the executor. Returns the guest of a thread.
-    pub(super) fn close(&mut self) -> Option<RunningGuest> {
-        if let Some(process) = self.process.take() {
-            executors().retain(|id| *id != process);
-            let _ = kill(Pid::from_raw(process.cast_signed()), Signal::SIGKILL); // it is gone already
-        }
-        for socket in [&self.calls, self.news.socket()] {
-            let _ = socket.shutdown(Shutdown::Both); // it was
-        }
-        self.thread.take()?.join().ok()?
+            process: started.recv().map_err(io::Error::other)??,
+            watcher,
+        })
     }
 
     /// The executor is gone or has said something impossible, or this host cannot serve it.
     pub(super) fn lost(&self, error: &io::Error) -> ! {
-        assert!(self.process.is_some(), "the executor's thread has failed: {error}");
         if error.kind() == io::ErrorKind::InvalidData {
             misbehaves(error);
         }
@@ -151,7 +118,12 @@ impl Connection {
 
 impl Drop for Connection {
     fn drop(&mut self) {
-        self.close();
+        executors().retain(|id| *id != self.process);
+        let _ = kill(Pid::from_raw(self.process.cast_signed()), Signal::SIGKILL); // it is gone already
+        for socket in [&self.calls, self.news.socket()] {
+            let _ = socket.shutdown(Shutdown::Both); // it was
+        }
+        let _ = self.watcher.take().map(JoinHandle::join); // the panic hook has reported a panic
     }
 }
 
@@ -168,19 +140,15 @@ fn end(code: i32, why: &str) -> ! {
     std::process::exit(code)
 }
 
-/// It is this program, whatever a package has put into its place meanwhile.
-fn spawn(sockets: Sockets) -> io::Result<Child> {
+fn spawn(mut command: Command, calls: UnixStream, news: UnixStream) -> io::Result<Child> {
     let is_passed = |name: &OsStr| {
         VARIABLES
             .iter()
             .any(|it| name.as_encoded_bytes().starts_with(it.as_bytes()))
     };
-    let mut command = Command::new("/proc/self/exe");
-    command.arg0("quorate").arg("executor").current_dir("/").env_clear();
+    command.current_dir("/").env_clear();
     command.envs(std::env::vars_os().filter(|(name, _)| is_passed(name)));
-    command
-        .stdin(OwnedFd::from(sockets.calls))
-        .stdout(OwnedFd::from(sockets.news));
+    command.stdin(OwnedFd::from(calls)).stdout(OwnedFd::from(news));
     lifetime::tie(&mut command);
     command.stderr(Stdio::piped()).spawn()
 }

@@ -42,8 +42,6 @@ struct Present {
     received: u64,
     yielded: bool,
     is_switch: bool,
-    /// Only a guest without a copy has one here.
-    draft: Option<Arc<Draft>>,
 }
 
 /// Everything the thread owns.
@@ -152,8 +150,7 @@ impl Relay {
             News::Looks => self.collect(),
             News::Vote(vote) => self.tell(Notice::Vote(self.checked(vote)?)),
             News::Unsaved(mut unsaved) => {
-                let copy = self.guest.files.lending.as_ref().map(|it| it.copy());
-                unsaved.unsynced_bytes = copy.map_or(0, |copy| copy.unsynced_bytes());
+                unsaved.unsynced_bytes = self.guest.copy().unsynced_bytes();
                 self.tell(Notice::Unsaved(unsaved));
             }
             News::Frozen { outline, uploads } => self.begin_draft(*outline, uploads)?,
@@ -196,7 +193,6 @@ impl Relay {
             received,
             yielded: self.yields.now(),
             is_switch: turns.contains(&ClusterEvent::Switched),
-            draft: None,
         });
         Ok(())
     }
@@ -246,7 +242,6 @@ impl Relay {
             views,
             vote: ran.vote.map(|vote| self.checked(vote)).transpose()?,
             snapshot_ns: ran.snapshot_ns,
-            snapshot: present.draft,
             differs: ran.differs,
             stopped: ran.stopped,
             disks: ran.disks,
@@ -300,8 +295,7 @@ impl Relay {
             .draft(outline, self.guest.connection.news.take_tail())?;
         let mut draft = Draft { digest, ..outline };
         while self.guest.add_blocks(&mut draft)? {}
-        match &mut self.present {
-            Some(present) if self.guest.drafts.is_none() => present.draft = Some(Arc::new(draft)),
+        match &self.present {
             None if let Ok(Job::Command(Command::Evidence { reply })) = self.handed.try_recv() => {
                 drop(reply.send(Box::new(draft)))
             }

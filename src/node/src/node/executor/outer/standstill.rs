@@ -10,16 +10,16 @@ const LOOK_EVERY_NS: u64 = 1_000_000_000;
 const LOOKS_MAX: u32 = 10;
 
 pub(in crate::node::executor) struct Standstill {
-    /// `None`: the executor is a thread.
+    /// `None`: the node has stopped looking.
     process: Option<Pid>,
     looked_at: u64,
     looks: u32,
 }
 
 impl Standstill {
-    pub(in crate::node::executor) fn of(process: Option<u32>) -> Standstill {
+    pub(in crate::node::executor) fn of(process: u32) -> Standstill {
         Standstill {
-            process: process.map(|id| Pid::from_raw(id.cast_signed())),
+            process: Some(Pid::from_raw(process.cast_signed())),
             looked_at: 0,
             looks: 0,
         }

@@ -7,20 +7,18 @@ use std::sync::Arc;
 use machine::Boot;
 use machine::disk::{Contents, Disk};
 use quorate_guest::checkpoint::{Built, Draft, Record};
-use quorate_guest::copy::Directory;
-use quorate_guest::copy::LocalCopy;
 use quorate_guest::copy::builder::{Assembling, Builder, Plan};
 use quorate_guest::state::{Guest, NetworkConfig};
 use quorate_protocol::log::{Index, NodeId, Payload};
 use quorate_protocol::replica::cluster_state::ClusterState;
 use quorate_store::Place;
 
-use super::build::InExecutor;
 use super::files::Files;
 use super::guest::{Agreed, GuestProcess};
 use crate::node::executor::frames::{Frames, frame};
 use crate::node::executor::messages::{Block, Held, Outline};
 use crate::node::executor::test::story::{Story, definition, typed};
+use crate::node::executor::test::{builder, empty_copy};
 
 #[test]
 fn a_description_needs_the_logs_state_of_the_cluster() {
@@ -49,7 +47,8 @@ fn a_description_needs_the_logs_state_of_the_cluster() {
 
 #[test]
 fn only_what_is_inside_an_image_is_read() {
-    let ((ours, theirs), mut files) = (UnixStream::pair().unwrap(), Files::default());
+    let ((ours, theirs), root) = (UnixStream::pair().unwrap(), tempfile::tempdir().unwrap());
+    let mut files = Files::of(empty_copy(root.path(), &Story::new().last));
     let mut definition = definition();
     definition.disks = vec![Disk::from_bytes(vec![7; 1024], false)];
     files.supply(&definition, &[], true);
@@ -67,10 +66,17 @@ fn only_what_is_inside_an_image_is_read() {
 #[test]
 fn blocks_must_have_what_they_claim() {
     let guest = Guest::new(&definition(), &[NetworkConfig::L2], None, &Story::new().last).unwrap();
+    let root = tempfile::tempdir().unwrap();
+    let files = Files::of(empty_copy(root.path(), &Story::new().last));
     let add = |(space, hash): (i64, u8), held: Held, tail_bytes: usize| {
         let (mut draft, hash) = (Draft::outline(&guest, None, &mut Record::default()), [hash; 32]);
         let place = Place { space, number: 0, hash };
-        super::drafts::add(&mut draft, (&[Block { place, held }], &vec![1; tail_bytes]), None).is_ok()
+        super::drafts::add(
+            &mut draft,
+            (&[Block { place, held }], &vec![1; tail_bytes]),
+            &files.lending,
+        )
+        .is_ok()
     };
     assert!(add((0, 0), Held::Nowhere, 0) && add((0, 1), Held::InTail, 4096));
     assert!(!add((0, 1), Held::Nowhere, 0) && !add((0, 0), Held::InTail, 4096));
@@ -80,15 +86,14 @@ fn blocks_must_have_what_they_claim() {
 
 /// An executor that has been given the state of `guest`.
 fn restored(guest: &mut Guest, root: &Path) -> GuestProcess {
-    let (directory, digest) = (Directory::of(root, "door"), guest.current_digest());
-    directory.begin(&Story::new().last).unwrap();
+    let digest = guest.current_digest();
     let plan = Plan {
         definition: &definition(),
         networks: &[NetworkConfig::L2],
         description: &guest.describe(),
         is_of_any_version: false,
     };
-    let (builder, copy) = (InExecutor { is_polite: false }, LocalCopy::empty(&directory).unwrap());
+    let (builder, copy) = (builder(), empty_copy(root, &Story::new().last));
     let mut assembly = builder.begin(&copy, plan).unwrap();
     for block in guest.changed_since(None) {
         let contents = block.contents.map(Contents::bytes);

@@ -3,9 +3,12 @@
 //! A node whose settings name a wrong or an emptied database would otherwise begin a second machine there, which answers to
 //! the same addresses as the real one. The id is the chain hash of the log's first entry, which is random.
 
-use std::fs::{self, File};
-use std::io::{self, Write};
+use std::fs::{self, File, Permissions};
+use std::io;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
+
+use quorate_host::durable;
 
 /// In a node's `state_dir`: where the id of this machine's log is.
 pub fn file(state_dir: &Path, machine: &str) -> PathBuf {
@@ -30,16 +33,14 @@ pub(super) fn is_same(known: &[u8; 32], id: &[u8; 32]) -> bool {
     2 * known.iter().zip(id).filter(|(known, byte)| known == byte).count() > id.len()
 }
 
-/// Remembers `id`. After a power cut the file holds either the old or the new id.
+/// Remembers `id`. A power cut during this call leaves the old or the new id, and a later one leaves the new id.
 ///
 /// # Errors
 /// The file cannot be written.
 pub fn write(file: &Path, id: &[u8; 32]) -> io::Result<()> {
-    let new = file.with_extension("new");
-    let mut to = File::create(&new)?;
-    writeln!(to, "{}", hex::encode(id))?;
-    to.sync_all()?;
-    fs::rename(new, file)
+    // The node's user must be able to read what a command of root has written.
+    let share = |new: &File| new.set_permissions(Permissions::from_mode(0o644));
+    durable::replace(file, format!("{}\n", hex::encode(id)).as_bytes(), share)
 }
 
 /// Forgets the id: the machine begins anew.
@@ -63,6 +64,18 @@ mod tests {
         let mut flipped = id;
         flipped[9] ^= 4;
         assert!(is_same(&flipped, &id) && !is_same(&other, &id));
+    }
+
+    #[test]
+    fn an_id_replaces_the_file_as_a_whole_and_every_user_can_read_it() {
+        let directory = tempfile::tempdir().unwrap();
+        let at = &file(directory.path(), "door");
+        write(at, &[1; 32]).unwrap();
+        let before = File::open(at).unwrap();
+        write(at, &[7; 32]).unwrap();
+        assert_eq!(io::read_to_string(before).unwrap(), "01".repeat(32) + "\n");
+        assert_eq!(at.metadata().unwrap().permissions().mode() & 0o777, 0o644);
+        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 1);
     }
 
     #[test]

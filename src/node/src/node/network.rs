@@ -66,7 +66,8 @@ impl<L: Log> Node<L> {
         self.edges.expire(report.received.saturating_sub(HEARD_WITHIN_NS));
         if let Some((nic, address)) = report.wrong_source
             && self.statistics.note_wrong_source(address)
-            && let Some(nat) = self.admin.config().cluster.networks[usize::from(nic)].translation()
+            && let Some(network) = self.admin.config().cluster.networks.get(usize::from(nic))
+            && let Some(nat) = network.translation()
         {
             let right = match (address, nat.prefix) {
                 (IpAddr::V6(_), Some(prefix)) => format!("let it choose an address in {prefix} by SLAAC"),

@@ -150,8 +150,9 @@ impl Statistics {
         self.applied = report.applied.index;
         self.activity = Some(report.applied.activity);
         self.time = report.time;
-        self.executed += report.applied.executed;
-        self.ran_ns += report.applied.ran_ns;
+        // An executor may claim any number.
+        self.executed = self.executed.saturating_add(report.applied.executed);
+        self.ran_ns = self.ran_ns.saturating_add(report.applied.ran_ns);
         self.longest_ns = self.longest_ns.max(report.applied.ran_ns);
         self.dropped += u64::from(report.dropped);
         for why in &report.drops {

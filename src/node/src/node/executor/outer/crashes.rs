@@ -5,6 +5,7 @@ use std::io;
 use std::path::Path;
 
 use quorate_host::crash::Crash;
+use quorate_host::durable;
 use quorate_protocol::log::Index;
 use tracing::warn;
 
@@ -33,10 +34,7 @@ pub(super) fn open(file: &Path, applied: Index) -> (Vec<Crash>, Option<File>) {
 fn reopen(file: &Path, text: &str, lines: &[&str]) -> io::Result<File> {
     let kept: String = lines.iter().flat_map(|line| [line, "\n"]).collect();
     if kept != text {
-        let new = file.with_extension("crashes.new");
-        fs::write(&new, kept)?;
-        File::open(&new)?.sync_all()?;
-        fs::rename(new, file)?;
+        durable::replace(file, kept.as_bytes(), |_| Ok(()))?;
     }
     let file = File::options().create(true).append(true).open(file)?;
     if !text.is_empty() {

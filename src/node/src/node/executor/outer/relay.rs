@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 
@@ -237,7 +238,7 @@ impl Relay {
             serial: ran.serial,
             dropped: ran.dropped,
             drops: ran.drops.iter().map(|dropped| dropped.why).collect(),
-            wrong_source: ran.wrong_source,
+            wrong_source: checked_source(ran.wrong_source, self.egress.outlets().count())?,
             received: present.received,
             views,
             vote: ran.vote.map(|vote| self.checked(vote)).transpose()?,
@@ -355,6 +356,14 @@ impl Relay {
         self.pictures.insert(seat, picture.clone());
         to.send_replace(Some(picture));
         Ok(())
+    }
+}
+
+/// A wrong source address comes from a translation, which only the first so many `nics` can have.
+pub(super) fn checked_source(source: Option<(u8, IpAddr)>, nics: usize) -> io::Result<Option<(u8, IpAddr)>> {
+    match source {
+        Some((nic, _)) if usize::from(nic) >= nics => Err(invalid("a packet from a NIC without a network")),
+        source => Ok(source),
     }
 }
 

@@ -64,6 +64,14 @@ fn only_what_is_inside_an_image_is_read() {
 }
 
 #[test]
+fn a_wrong_source_must_be_of_a_nic_with_a_network() {
+    let check =
+        |nic: u8| super::relay::checked_source(Some((nic, [10, 0, 0, 9].into())), 2).map_err(|error| error.kind());
+    assert_eq!(check(1), Ok(Some((1, [10, 0, 0, 9].into()))));
+    assert_eq!([2, u8::MAX].map(check), [Err(std::io::ErrorKind::InvalidData); 2]);
+}
+
+#[test]
 fn blocks_must_have_what_they_claim() {
     let guest = Guest::new(&definition(), &[NetworkConfig::L2], None, &Story::new().last).unwrap();
     let root = tempfile::tempdir().unwrap();

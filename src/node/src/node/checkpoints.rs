@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 use tracing::{error, info, warn};
 
 use super::executor::{Command, GuestProcess, Notice, Report};
-use super::uploader::Uploaded;
+use super::uploader::{Uploaded, Uploader};
 use super::wishes::Wishes;
 use super::{Node, Stop, watched};
 use crate::admin::CheckpointsStatus;
@@ -28,8 +28,12 @@ const GETS_ON_WITHIN: Duration = Duration::from_secs(15);
 const VOTES_WITHIN: Duration = Duration::from_secs(1);
 
 /// What the main loop knows of checkpoints beside the roll.
-#[derive(Debug)]
 pub(super) struct Checkpoints {
+    /// `None`: no checkpoints.
+    pub(super) uploader: Option<Uploader>,
+    pub(super) uploads: mpsc::UnboundedReceiver<Uploaded>,
+    /// `None`: the node is ending.
+    pub(super) copier: Option<Copier>,
     written: Written,
     /// Agreed time of the newest one that counts, or of the log's first entry.
     pub(super) newest_at: AgreedTime,
@@ -42,10 +46,17 @@ pub(super) struct Checkpoints {
 
 impl Checkpoints {
     /// Of a node that starts with `warm`.
-    pub(super) fn new(warm: &mut GuestProcess) -> Checkpoints {
+    pub(super) fn new(
+        warm: &mut GuestProcess,
+        copier: Copier,
+        (uploader, uploads): (Option<Uploader>, mpsc::UnboundedReceiver<Uploaded>),
+    ) -> Checkpoints {
         let (to, notices) = mpsc::unbounded_channel(); // two for each entry at most, and the replica bounds those
         warm.notices = Some(to);
         Checkpoints {
+            uploader,
+            uploads,
+            copier: Some(copier),
             notices,
             wishes: Wishes::default(),
             written: Written::default(),
@@ -63,14 +74,14 @@ impl Checkpoints {
 impl<L: Log> Node<L> {
     /// Why the node's copy of the machine is incomplete.
     pub(super) fn copy_fault(&self) -> Option<String> {
-        match self.copier.as_ref().map(Copier::condition)? {
+        match self.checkpoints.copier.as_ref().map(Copier::condition)? {
             Condition::Incomplete(why) => Some(why),
             Condition::Whole | Condition::Removed => None,
         }
     }
 
     pub(super) fn look_at_copy(&self) -> Result<(), Stop> {
-        match self.copier.as_ref().map(Copier::condition) {
+        match self.checkpoints.copier.as_ref().map(Copier::condition) {
             Some(Condition::Removed) => Err(Stop::CopyRemoved),
             _ => Ok(()),
         }
@@ -83,7 +94,11 @@ impl<L: Log> Node<L> {
             .committed_time
             .0
             .saturating_sub(self.checkpoints.newest_at.0);
-        let copy = self.copier.as_ref().and_then(|copier| copier.copy().checkpoint());
+        let copy = self
+            .checkpoints
+            .copier
+            .as_ref()
+            .and_then(|copier| copier.copy().checkpoint());
         Some(CheckpointsStatus {
             every_s: every.as_secs(),
             age_ms: age_ns / 1_000_000,
@@ -119,7 +134,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
             Some(News::More) => self.uploaded(Uploaded::More),
             Some(News::Done(draft)) => {
                 let draft = draft.filter(|draft| Some(draft.index) >= newest.map(|it| it.index));
-                if let Some((uploader, draft)) = self.uploader.as_ref().zip(draft) {
+                if let Some((uploader, draft)) = self.checkpoints.uploader.as_ref().zip(draft) {
                     uploader.store(draft);
                 }
                 // After any command, the executor collects it.
@@ -184,7 +199,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         }
         let readiness = self.replica.readiness();
         let can = readiness.votes() || readiness == Readiness::CatchingUp;
-        let (Some(uploader), true) = (&self.uploader, can && !self.others_serve()) else {
+        let (Some(uploader), true) = (&self.checkpoints.uploader, can && !self.others_serve()) else {
             return Ok(true);
         };
         let Some(since) = self.checkpoints.parts_since else {

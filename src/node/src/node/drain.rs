@@ -124,6 +124,44 @@ impl Drain {
     pub(super) fn still_serves(&self) -> bool {
         matches!(self.stage, Stage::HandingOver(_))
     }
+
+    /// Takes the newest wish. True: the node was in service, and begins to withdraw.
+    fn begin(&mut self, back_after: Option<Duration>, force: bool) -> bool {
+        (self.back_after, self.force) = (back_after, force);
+        let begins = self.stage == Stage::InService;
+        match self.stage {
+            Stage::InService => self.stage = Stage::Withdrawing(Instant::now()),
+            Stage::Drained => self.wait(),
+            Stage::Withdrawing(_) | Stage::HandingOver(_) => {}
+        }
+        begins
+    }
+
+    /// Puts the node back into service. False: it is there already, or its process ends.
+    fn cancel(&mut self) -> bool {
+        let is_possible = !self.ends && self.stage != Stage::InService;
+        if is_possible {
+            *self = Drain::new();
+        }
+        is_possible
+    }
+
+    /// Whether the others have taken over, and clients have heard of that. `is_gone`: the log names this node for nothing.
+    fn is_handed_over(&mut self, is_gone: bool, is_on_segment: bool) -> bool {
+        self.gone_at = is_gone.then(|| self.gone_at.unwrap_or_else(Instant::now));
+        let waits = is_on_segment || self.ends;
+        self.gone_at
+            .is_some_and(|at| !waits || at.elapsed() >= ANNOUNCED_WITHIN)
+    }
+
+    fn finish(&mut self) {
+        self.stage = Stage::Drained;
+        self.wait();
+    }
+
+    fn is_time_over(&self) -> bool {
+        self.back_at.is_some_and(|at| Instant::now() >= at)
+    }
 }
 
 impl<L: Log + Store + Heartbeats> Node<L> {
@@ -140,17 +178,11 @@ impl<L: Log + Store + Heartbeats> Node<L> {
     /// Take this node out of service, for good or for a while. One that is out already keeps the newest wish. Without `force` it
     /// comes back if it turns out that no other node serves.
     pub(super) fn drain(&mut self, back_after: Option<Duration>, force: bool) -> Result<(), Stop> {
-        self.drain.back_after = back_after;
-        self.drain.force = force;
-        if self.drain.stage == Stage::Drained {
-            self.drain.wait();
-        }
-        if self.drain.stage != Stage::InService {
+        if !self.drain.begin(back_after, force) {
             return Ok(());
         }
         info!("draining");
         self.members.leave();
-        self.drain.stage = Stage::Withdrawing(Instant::now());
         self.set_carrier(self.is_ready());
         if self.edges.announce_apart() && self.health.carrier {
             return Ok(());
@@ -183,11 +215,10 @@ impl<L: Log + Store + Heartbeats> Node<L> {
 
     /// Put this node back into service.
     pub(super) fn undrain(&mut self) -> Result<(), Stop> {
-        if self.drain.ends || self.drain.stage == Stage::InService {
+        if !self.drain.cancel() {
             return Ok(());
         }
         info!("back in service");
-        self.drain = Drain::new();
         self.set_carrier(self.is_ready());
         self.handle(Event::Drain(false))
     }
@@ -204,22 +235,18 @@ impl<L: Log + Store + Heartbeats> Node<L> {
             Stage::HandingOver(since) => {
                 let gone =
                     matches!(self.replica.role(), Role::Follower(_)) && !self.replica.ready_nodes().contains(&self.me);
-                self.drain.gone_at = gone.then(|| self.drain.gone_at.unwrap_or_else(Instant::now));
-                let waits = self.edges.are_on_segment() || self.drain.ends;
-                let is_heard = |at: Instant| !waits || at.elapsed() >= ANNOUNCED_WITHIN;
-                let gone = self.drain.gone_at.is_some_and(is_heard);
+                let gone = self.drain.is_handed_over(gone, self.edges.are_on_segment());
                 let late = since.elapsed() >= HAND_OVER_MAX;
                 if (gone || late) && !self.drain.force && !self.others_serve() {
                     warn!("no other node is ready any more: this node is back in service");
                     self.undrain()?;
                 } else if gone || late {
                     info!(handed_over = gone, "drained");
-                    self.drain.stage = Stage::Drained;
-                    self.drain.wait();
+                    self.drain.finish();
                     self.set_carrier(false);
                 }
             }
-            _ if self.drain.back_at.is_some_and(|at| Instant::now() >= at) => self.undrain()?,
+            _ if self.drain.is_time_over() => self.undrain()?,
             _ => {}
         }
         self.look_at_end()

@@ -74,7 +74,6 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use quorate_guest::copy::Copier;
 use quorate_host::clock;
 use quorate_protocol::log::{Index, Log, LogError, NodeId, Row, StateDigest};
 use quorate_protocol::replica::cluster_state::Ignored;
@@ -90,7 +89,6 @@ use tracing::{debug, error, info, warn};
 use crate::node::egress::{Gate, Sent};
 use crate::node::executor::{Command, Executor, ExecutorGone, Report};
 use crate::node::uplinks::{LOOK_EVERY, QUIET_LOOK_EVERY};
-use crate::node::uploader::{Uploaded, Uploader};
 use crate::peers::{PeerEvent, PeersHandle};
 
 pub use error::NodeError;
@@ -149,12 +147,7 @@ struct Node<L> {
     replaying: replay::Replaying,
     room: room::Room,
     statistics: statistics::Statistics,
-    /// `None`: no checkpoints.
-    uploader: Option<Uploader>,
-    uploads: mpsc::UnboundedReceiver<Uploaded>,
     checkpoints: checkpoints::Checkpoints,
-    /// `None`: the node is ending.
-    copier: Option<Copier>,
     votes: Votes,
     drain: drain::Drain,
     drill: drill::Drill,
@@ -243,7 +236,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
                 Some(event) = self.peer_events.recv() => self.peer(event)?,
                 Ok(()) = horizons.changed() => self.hear_horizon(&mut horizons)?,
                 Some(call) = self.admin.next() => self.call(call)?,
-                Some(uploaded) = self.uploads.recv() => self.uploaded(uploaded)?,
+                Some(uploaded) = self.checkpoints.uploads.recv() => self.uploaded(uploaded)?,
                 happened = self.health.next() => self.health(happened)?,
                 told = &mut self.hosts.next => {
                     self.follow_hosts(told);
@@ -329,7 +322,7 @@ impl<L: Log + Store + Heartbeats> Node<L> {
             Action::Acknowledged(..) => self.statistics.acknowledged += 1,
             Action::Readiness(readiness) => self.readiness(readiness),
             Action::Stored(index) => {
-                if let Some(uploader) = &self.uploader {
+                if let Some(uploader) = &self.checkpoints.uploader {
                     uploader.agree(
                         index,
                         self.replica.cluster_state().evicted().values().copied().collect(),

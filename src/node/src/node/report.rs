@@ -55,23 +55,37 @@ impl Reporting {
     pub(super) fn is_space_short(&self) -> bool {
         self.gauges.read().is_space_short
     }
+
+    /// Whether the host has no idle time.
+    fn is_never_idle(&self) -> bool {
+        self.gauges.read().main_waits_percent >= NEVER_IDLE_PERCENT
+    }
+
+    /// True once in each period of measurements.
+    fn take_due(&mut self) -> bool {
+        let is_due = self.measured_at.is_none_or(|at| at.elapsed() >= MEASURE_EVERY);
+        if is_due {
+            self.measured_at = Some(Instant::now());
+        }
+        is_due
+    }
+
+    /// Notes what the next report says of the other nodes. True: the last report said something else.
+    fn note_others(&mut self, states: Vec<(NodeId, NodeState)>, unlinked: Vec<NodeId>) -> bool {
+        std::mem::replace(&mut self.told, (states, unlinked)) != self.told
+    }
 }
 
 impl<L: Log> Node<L> {
     /// Tells the other nodes, if that is due or a node's state has changed.
     pub(super) fn look_at_report(&mut self) {
         // An executor that yields would starve there. If it held a lock that the main loop needs, nobody could raise its priority.
-        if self.reporting.gauges.read().main_waits_percent >= NEVER_IDLE_PERCENT {
+        if self.reporting.is_never_idle() {
             self.executor.hurry();
         }
-        let (states, is_due) = (
-            (overview::states(self), self.unlinked()),
-            self.reporting
-                .measured_at
-                .is_none_or(|at| at.elapsed() >= MEASURE_EVERY),
-        );
+        let (states, unlinked) = (overview::states(self), self.unlinked());
+        let (has_changed, is_due) = (self.reporting.note_others(states, unlinked), self.reporting.take_due());
         if is_due {
-            self.reporting.measured_at = Some(Instant::now());
             let others = Vec::from_iter(self.nodes().filter_map(|node| self.report_of(node)));
             let told = others.iter().flat_map(|report| report.snapshots.iter().copied());
             self.reporting
@@ -79,8 +93,7 @@ impl<L: Log> Node<L> {
                 .note(&self.statistics.named_snapshots, told);
             self.log_health();
         }
-        if is_due || states != self.reporting.told {
-            self.reporting.told = states;
+        if is_due || has_changed {
             let report = NodeReport {
                 snapshots: self.reporting.snapshot_times.pairs(),
                 ..self.own_report()

@@ -98,6 +98,34 @@ impl SettingsChange {
         }
         self.checked.as_ref().map(|(_, result)| result)
     }
+
+    /// What this node finds in that trial. `lags`: the guest's last stop or start may be among the entries that are not executed yet.
+    fn finding(&mut self, since: Index, proposal: &Proposal, is_off: bool, lags: bool) -> Finding {
+        match self.result(since, proposal) {
+            None => Finding::Behind,
+            Some(Err(finding)) => *finding,
+            Some(Ok(checked)) if checked.is_rebuild && lags => Finding::Behind,
+            Some(Ok(checked)) if checked.is_rebuild && !is_off => Finding::OtherSettings,
+            Some(Ok(_)) => Finding::Same(since),
+        }
+    }
+
+    /// Forgets the last trial. Once a checkpoint with the present settings `is_stored`, it removes the files of other settings.
+    fn rest(&mut self, is_stored: bool) {
+        self.checked = None;
+        self.checking.take_if(|(_, thread)| thread.is_finished());
+        if is_stored && self.checking.is_none() && !std::mem::replace(&mut self.is_tidy, true) {
+            let config = self.present.setup.config.clone();
+            let needed = config.shared.hashes().into_iter().chain(config.own.hashes()).collect();
+            // As a check, so that no other one fetches meanwhile.
+            let tidy = move || {
+                fetched::remove_others(&config, &needed);
+                Err(Finding::Failed)
+            };
+            let thread = std::thread::Builder::new().name("settings".into()).spawn(tidy);
+            self.checking = thread.ok().map(|thread| (Index(0), thread));
+        }
+    }
 }
 
 impl Present {
@@ -257,15 +285,8 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         let proposal = self.replica.cluster_state().proposal().expect("the caller has seen it");
         let is_removed = proposal.removed.contains(&self.me);
         let is_off = self.statistics.activity == Some(Activity::Stopped);
-        // The guest's last stop or start may be among the entries that are not executed yet.
         let lags = self.replica.applied() < since;
-        let finding = match self.settings_change.result(since, proposal) {
-            None => Finding::Behind,
-            Some(Err(finding)) => *finding,
-            Some(Ok(checked)) if checked.is_rebuild && lags => Finding::Behind,
-            Some(Ok(checked)) if checked.is_rebuild && !is_off => Finding::OtherSettings,
-            Some(Ok(_)) => Finding::Same(since),
-        };
+        let finding = self.settings_change.finding(since, proposal, is_off, lags);
         if !is_removed || finding != Finding::Same(since) {
             return self.stay().map(|()| finding);
         }
@@ -282,21 +303,9 @@ impl<L: Log + Store + Heartbeats> Node<L> {
 
     /// No settings are on trial.
     pub(super) fn rest_from_settings(&mut self) -> Result<(), Stop> {
-        let (settings_change, state) = (&mut self.settings_change, self.replica.cluster_state());
-        settings_change.checked = None;
-        settings_change.checking.take_if(|(_, thread)| thread.is_finished());
+        let state = self.replica.cluster_state();
         let is_stored = state.stored() > state.settings_entry().map(|logged| logged.entry);
-        if is_stored && settings_change.checking.is_none() && !std::mem::replace(&mut settings_change.is_tidy, true) {
-            let config = settings_change.present.setup.config.clone();
-            let needed = config.shared.hashes().into_iter().chain(config.own.hashes()).collect();
-            // As a check, so that no other one fetches meanwhile.
-            let tidy = move || {
-                fetched::remove_others(&config, &needed);
-                Err(Finding::Failed)
-            };
-            let thread = std::thread::Builder::new().name("settings".into()).spawn(tidy);
-            settings_change.checking = thread.ok().map(|thread| (Index(0), thread));
-        }
+        self.settings_change.rest(is_stored);
         self.stay()
     }
 

@@ -332,7 +332,7 @@ async fn run_once(
     if let Err(Stop::CopyRemoved) = result {
         watched::busy_for(LOADING_MAX); // the copier may write all blocks again
     }
-    node.copier.take().into_iter().for_each(Copier::close);
+    node.checkpoints.copier.take().into_iter().for_each(Copier::close);
     Ok((ended(result, warm)?, drain))
 }
 
@@ -460,9 +460,9 @@ async fn open(
     let viewers = Viewers::start(config, warm.cluster_state()).await?;
     let device_config = warm.device_config().map(DeviceConfig::encode);
     let settings_change = SettingsChange::new(setup, line.settings_file(), genesis, &warm);
-    let copier = Some(copier(config, &mut warm, &start.end, incarnation)?);
-    let checkpoints = Checkpoints::new(&mut warm);
-    let (uploader, uploads) = uploader(config, &warm)?;
+    let copier = copier(config, &mut warm, &start.end, incarnation)?;
+    let uploader = uploader(config, &warm)?;
+    let checkpoints = Checkpoints::new(&mut warm, copier, uploader);
     let (executor, reports) = executor(config, warm, way_out(config, &edges, &gate, &sent), &viewers)?;
     let (peers, peer_events) = peers(config, incarnation, genesis, &begun.keys, stopped.clone()).await?;
     let metrics = listen_for_metrics(config, &statistics).await?;
@@ -494,10 +494,7 @@ async fn open(
         reporting: super::report::Reporting::new(config),
         health: health(config),
         statistics,
-        uploader,
-        uploads,
         checkpoints,
-        copier,
         votes: Votes::default(),
         drain: drain::Drain::new(),
         drill: super::drill::Drill::new(config.me),

@@ -55,7 +55,11 @@ impl<L: Log> Node<L> {
             (wishes.awaited, wishes.got_on_at) = (Some(self.replica.committed()), Some(Instant::now()));
         }
         let is_due = self.replica.readiness().votes() && wishes.got_on_at.is_some_and(|at| at.elapsed() < SIGN_WITHIN);
-        let kept = self.copier.as_ref().and_then(|copier| copier.copy().checkpoint());
+        let kept = self
+            .checkpoints
+            .copier
+            .as_ref()
+            .and_then(|copier| copier.copy().checkpoint());
         wishes.awaited = wishes.awaited.filter(|awaited| is_due && kept <= Some(*awaited));
         wishes.awaited.is_some()
     }

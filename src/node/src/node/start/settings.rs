@@ -162,9 +162,9 @@ pub(super) async fn cut_over(
     let (begun, tried) = (Instant::now(), node.settings_change.take_checked());
     node.ring_last().await;
     // The next one stores its snapshot again.
-    let uploader = node.uploader.take().map(|uploader| uploader.give_up());
+    let uploader = node.checkpoints.uploader.take().map(|uploader| uploader.give_up());
     tokio::task::spawn_blocking(|| drop(uploader));
-    node.copier.take().into_iter().for_each(Copier::close);
+    node.checkpoints.copier.take().into_iter().for_each(Copier::close);
     let (is_database, was_on_nodes) = (
         matches!(*node.log, AnyLog::Postgres(_)),
         setup.config.cluster.keeps_blocks_on_nodes(),

@@ -110,8 +110,8 @@ pub(super) async fn hand_over(
     let successor = successor.and_then(|successor| successor.go(&leaving.end, digest).map(|()| successor));
     // These take long to end, and are in nobody's way.
     let slow = (
-        node.uploader.take().map(|uploader| uploader.give_up()),
-        node.copier.take().inspect(Copier::give_up),
+        node.checkpoints.uploader.take().map(|uploader| uploader.give_up()),
+        node.checkpoints.copier.take().inspect(Copier::give_up),
         node.log.clone(),
     );
     close(node, stop, &mut leaving).await;

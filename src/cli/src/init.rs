@@ -219,9 +219,10 @@ pub(super) fn init(it: InitArgs) -> Result<(), Failure> {
 
 pub(super) fn join(it: JoinArgs) -> Result<(), Failure> {
     let text = it.invitation.map_or_else(|| read_secret_line("the invitation"), Ok);
+    let text = text.and_then(|text| quorate_host::text::decode(text.as_bytes()));
     let text = text.map_err(|error| Failure::io(&error, format!("standard input: {error}"), ""))?;
     init::join(
-        &text.trim_start_matches('\u{feff}').parse()?,
+        &text.parse()?,
         &Join {
             force: it.force,
             resume: it.resume,

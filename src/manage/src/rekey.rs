@@ -43,7 +43,8 @@ impl fmt::Display for Keys {
 
 impl Keys {
     fn parse(line: &str) -> Option<Keys> {
-        let line = line.trim_start_matches('\u{feff}').trim();
+        let line = quorate_host::text::decode(line.as_bytes()).ok()?;
+        let line = line.trim();
         let [PREFIX, machine, keys, _] = Vec::from_iter(line.split('_'))[..] else {
             return None;
         };

@@ -1,6 +1,6 @@
 //! Times as people read and write them, in the host's time zone.
 
-use jiff::civil::{DateTime, Time};
+use jiff::civil::{Date, DateTime, Time};
 use jiff::tz::TimeZone;
 use jiff::{Span, Timestamp, ZonedDateTime};
 use quorate_history::Line;
@@ -29,30 +29,27 @@ pub fn since(text: &str) -> Option<u64> {
     since_then(text.trim(), &ZonedDateTime::now()).map(|at| at.as_millisecond().max(0).cast_unsigned())
 }
 
+/// Reads a date or a time of today as in ISO 8601, a span before `now`, or a word for a day of the last week.
 fn since_then(text: &str, now: &ZonedDateTime) -> Option<Timestamp> {
-    let word = text.to_lowercase();
-    let week = now
-        .date()
-        .series(Span::new().days(-1))
-        .zip(["today", "yesterday", "-", "-", "-", "-", "-"]);
-    let mut named = week.filter(|(date, name)| {
-        word.len() > 2 && (word == *name || date.strftime("%A").to_string().to_lowercase().starts_with(&word))
-    });
     let local = |time: DateTime| time.to_zoned_datetime(now.time_zone().clone()).ok();
-    // As `local` writes it.
-    let text = match Vec::from_iter(text.split(' '))[..] {
-        [_, date, time, "UTC"] | [date, time, "UTC"] => &format!("{date} {time}Z"),
-        [day, date, time] | [day, date, time, _] if day.len() == 3 && date.contains('-') => &format!("{date} {time}"),
-        _ => text,
-    };
-    let zoned = match (text.parse(), text.parse::<DateTime>(), word.parse::<Span>()) {
+    let zoned = match (text.parse(), text.parse::<DateTime>(), text.parse::<Span>()) {
         (Ok(exact), ..) => return Some(exact),
         (_, Ok(time), _) => local(time),
+        // ISO 8601 would take `12` for noon, and wants `08:00` for `8:00`.
         _ if text.contains(':') => local(now.date().to_datetime(format!("{text:0>5}").parse::<Time>().ok()?)),
         (.., Ok(span)) => now.checked_sub(span.abs()).ok(),
-        _ => local(named.next()?.0.into()),
+        _ => local(day_named(text, now.date())?.into()),
     };
     Some(zoned?.timestamp())
+}
+
+fn day_named(word: &str, today: Date) -> Option<Date> {
+    let mut week = today.series(Span::new().days(-1)).take(7);
+    match word.to_lowercase().as_str() {
+        "today" => week.next(),
+        "yesterday" => week.nth(1),
+        weekday => week.find(|date| date.strftime("%A").to_string().eq_ignore_ascii_case(weekday)),
+    }
 }
 
 #[cfg(test)]
@@ -75,19 +72,10 @@ mod tests {
                 ][..],
                 Some("02 07:30"),
             ),
-            (&["Saturday", "sat", "2027-01-02"], Some("01 22:00")),
+            (&["Saturday", "saturday", "2027-01-02"], Some("01 22:00")),
             (&["yesterday"], Some("02 22:00")),
-            (
-                &[
-                    "90m",
-                    "8:00",
-                    "08:00:00",
-                    "Mon 2027-01-04 08:00:00 EET",
-                    "Mon 2027-01-04 06:00:00 UTC",
-                ],
-                Some("04 06:00"),
-            ),
-            (&["", "-", "12", "soon", "2027-13-01", "99999999999d"], None),
+            (&["90m", "8:00", "08:00:00"], Some("04 06:00")),
+            (&["", "-", "12", "sat", "soon", "2027-13-01", "99999999999d"], None),
         ] {
             texts
                 .iter()

@@ -123,8 +123,7 @@ impl Tls {
 }
 
 fn read_password(file: &Path) -> io::Result<blake3::Hash> {
-    let bytes = text::read_bytes(file)?;
-    match text::decode(&bytes).map_or(bytes, String::into_bytes).trim_ascii() {
+    match text::read(file)?.as_bytes().trim_ascii() {
         password if PASSWORD_BYTES.contains(&password.len()) => Ok(blake3::hash(password)),
         password => Err(io::Error::other(format!(
             "the password has {} characters",

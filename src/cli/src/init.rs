@@ -126,7 +126,7 @@ pub(crate) struct GuestArgs {
     #[arg(long, value_name = "KIND", requires = "image", conflicts_with = "guest")]
     devices: Option<Devices>,
     /// The guest's memory, as in 768M or 2G [default: the size in the OVA or the settings, or 1G for a disk image]
-    #[arg(long, alias = "memory", value_name = "SIZE", value_parser = spelling::mebibytes)]
+    #[arg(long, value_name = "SIZE", value_parser = spelling::mebibytes)]
     ram: Option<u64>,
     /// The guest's number of vCPUs [default: the number in the OVA or the settings, or 1]
     #[arg(long, value_name = "COUNT")]
@@ -143,7 +143,7 @@ pub(crate) struct StartArgs {
     #[arg(long)]
     no_start: bool,
     /// Timeout for reaching the store
-    #[arg(long = "timeout", alias = "patience", value_name = "SECONDS", value_parser = seconds, default_value = "10")]
+    #[arg(long = "timeout", value_name = "SECONDS", value_parser = seconds, default_value = "10")]
     time_limit: Duration,
 }
 
@@ -219,9 +219,10 @@ pub(super) fn init(it: InitArgs) -> Result<(), Failure> {
 
 pub(super) fn join(it: JoinArgs) -> Result<(), Failure> {
     let text = it.invitation.map_or_else(|| read_secret_line("the invitation"), Ok);
+    let text = text.and_then(|text| quorate_host::text::decode(text.as_bytes()));
     let text = text.map_err(|error| Failure::io(&error, format!("standard input: {error}"), ""))?;
     init::join(
-        &text.trim_start_matches('\u{feff}').parse()?,
+        &text.parse()?,
         &Join {
             force: it.force,
             resume: it.resume,

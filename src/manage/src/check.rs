@@ -21,11 +21,11 @@ use crate::fate::{REMOVED, fate};
 use crate::install::{check_restored, clear_host};
 use crate::verdict::{Past, judge_on_host};
 use crate::waiting::runtime;
-use quorate_guest::settings::Config;
+use quorate_guest::settings::{Config, Settings};
 use quorate_host::space::Space;
 use quorate_membership::budget::{self, Work};
 use quorate_membership::survey::StoreKind;
-use quorate_node::admin::{self, WholeStatus};
+use quorate_node::admin::{self, Status};
 use quorate_node::node::{Sizes, of_host};
 use quorate_node::web::certificate::SelfSigned;
 use quorate_protocol::log::{Entry, Index, LogError};
@@ -60,7 +60,7 @@ pub fn findings(site: &Site, seen: &Seen, time_limit: Duration) -> Result<Vec<Fi
 }
 
 fn of_node((file, config): (&Path, &Config), seen: &Seen, time_limit: Duration) -> Result<Vec<Finding>, Failure> {
-    let whole = admin::Client::connect(&config.admin.socket).and_then(admin::Client::whole_status);
+    let whole = admin::Client::connect(&config.admin.socket).and_then(admin::Client::status);
     let (status, paths) = (whole.as_ref(), whole.as_ref().map_or(&[][..], |it| &it.paths));
     may_run(
         file,
@@ -82,8 +82,8 @@ fn of_node((file, config): (&Path, &Config), seen: &Seen, time_limit: Duration) 
     let standing = recovery::standing(config, time_limit);
     let needs_recovery = standing.as_ref().is_some_and(|it| it.verdict == Verdict::Wrong);
     findings.extend(standing);
-    findings.extend(crate::in_force::unfinished_move(file));
-    let pending = crate::in_force::settings(file)?.pending;
+    findings.extend(crate::fate::unfinished_move(file));
+    let pending = Settings::load(file)?.pending;
     findings.extend(edits::unapplied(&pending.edits).chain(edits::unapproved(file, &pending.next)));
     findings.extend(edits::unshared(config));
     findings.extend(network::interfaces(&pending.next));
@@ -122,14 +122,14 @@ fn may_run(file: &Path, config: &Config, serves: bool, time_limit: Duration) -> 
     Err(Failure::new(Exit::Config, what, clear_host(&config.cluster.machine)))
 }
 
-fn node(config: &Config, status: Result<&WholeStatus, &admin::AdminError>) -> Finding {
+fn node(config: &Config, status: Result<&Status, &admin::AdminError>) -> Finding {
     let machine = &config.cluster.machine;
     match status {
         Ok(status) if status.readiness == Readiness::DatabaseBehind => {
             let found = admin::NodeState::DatabaseBehind.to_string();
             Finding::new("node", found, Verdict::Wrong, &recovery::advice(config))
         }
-        Ok(WholeStatus {
+        Ok(Status {
             replay: Some(replay), ..
         }) => Finding::new("node", replay.to_string(), Verdict::Look, REPLAY),
         Ok(status) => {
@@ -321,11 +321,11 @@ fn guest(config: &Config, genesis: Result<Option<Entry>, LogError>, needs_recove
             "guest",
             "the guest's files and settings match the log, but its NICs have no ports, and lose frames in a burst",
             Verdict::Look,
-            "run `quorate guest apply` when you no longer need to roll back to the previous version",
+            "run `quorate guest apply`",
         ),
         Some(Ok(_)) if is_older => Finding::good(
             "guest",
-            "the guest's files and settings match the log. When you no longer need to roll back to version 0.4.0, run \
+            "the guest's files and settings match the log. Run \
              `quorate guest apply`, which reduces disk writes and gives a PC guest a faster processor",
         ),
         Some(Ok(_)) => Finding::good("guest", "the guest's files and settings match the log"),
@@ -337,7 +337,7 @@ fn guest(config: &Config, genesis: Result<Option<Entry>, LogError>, needs_recove
 }
 
 /// The other nodes, both ways where this one runs.
-fn peers(config: &Config, status: Option<&WholeStatus>) -> Vec<Finding> {
+fn peers(config: &Config, status: Option<&Status>) -> Vec<Finding> {
     let others = config
         .cluster
         .current_nodes()

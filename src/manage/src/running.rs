@@ -4,21 +4,18 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use quorate_guest::state::DeviceConfig;
-use quorate_node::admin::{CheckpointStatus, Client, WholeStatus};
+use quorate_node::admin::{CheckpointStatus, Client, Status};
 
 use crate::Failure;
 
 /// The disks and NICs of the guest, as the node at `socket` says.
 pub fn device_config(socket: &Path) -> Result<Option<DeviceConfig>, Failure> {
-    let encoded = match Client::connect(socket)?.device_config() {
-        Err(error) if error.is_unknown_request() => None, // a program from before device configurations
-        answer => answer?,
-    };
+    let encoded = Client::connect(socket)?.device_config()?;
     Ok(encoded.as_ref().map(DeviceConfig::decode).transpose()?)
 }
 
 /// The newest confirmed checkpoint, and what it lacks.
-pub fn show_checkpoints(status: &WholeStatus) -> Option<String> {
+pub fn show_checkpoints(status: &Status) -> Option<String> {
     let Some(all) = status.checkpoints else {
         return status.checkpoint.map(show_checkpoint);
     };

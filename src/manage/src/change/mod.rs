@@ -18,10 +18,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use quorate_guest::settings::APPROVAL;
-use quorate_guest::settings::{Cluster, Config, Difference, Files, ROOT_PUB, Revised, SharedSettings};
-use quorate_node::admin::{
-    self, AdminError, Client, Process, ProposalStatus, SettingsStatus, TriedStatus, WholeStatus,
-};
+use quorate_guest::settings::{Cluster, Config, Difference, Files, Revised, SharedSettings};
+use quorate_node::admin::{self, AdminError, Client, Process, ProposalStatus, SettingsStatus, Status, TriedStatus};
 use quorate_protocol::log::{Act, EncodedDeviceConfig, Finding, Index, Proposal, Step};
 use serde::Serialize;
 
@@ -29,15 +27,13 @@ use crate::neighbours::{self, Claims};
 use crate::operator::OperatorKey;
 use crate::report::{note, progress, step};
 use crate::waiting::{ask_soon, poll};
-use crate::{Exit, Failure};
+use crate::{Exit, Failure, versions};
 use guest::{Host, Planned};
 
 /// An order that has not counted after this time is given again.
 const REPEAT_AFTER: Duration = Duration::from_secs(3);
 /// On busy hosts, most nodes may be not ready for a moment.
 const MOST_ANSWER_WITHIN: Duration = Duration::from_secs(30);
-const UPGRADE_FIRST: &str =
-    "the machine runs an earlier version: for the improvements of this one, run `quorate upgrade` first\n";
 const START_AGAIN: &str = "start again from `quorate config show`, so that you undo no other change";
 const NEW_SECRET: &str = "a node sees new files in secrets/ only after `systemctl restart quorate@NAME`: restart the nodes one after \
                           the other, and run this command again; `journalctl -u 'quorate@*'` on a host shows other reasons";
@@ -145,6 +141,7 @@ impl<'a> Change<'a> {
                 host.insert(Host { file, config }).config.admin.socket.clone()
             }
         };
+        versions::check_node(&ask_soon("its version", || admin::client::status(&socket))?)?;
         let SettingsStatus { text, revision, .. } = settings(&socket)?;
         let (present, discards) = (text.parse()?, false);
         Ok(Change {
@@ -173,8 +170,8 @@ impl<'a> Change<'a> {
         self.host.as_ref().ok_or_else(|| Failure::new(Exit::Usage, what, fix))
     }
 
-    pub fn status(&self) -> Result<WholeStatus, Failure> {
-        Ok(admin::client::whole_status(&self.socket)?)
+    pub fn status(&self) -> Result<Status, Failure> {
+        Ok(admin::client::status(&self.socket)?)
     }
 
     /// Reports a step, unless the change is quiet.
@@ -204,15 +201,12 @@ impl<'a> Change<'a> {
         if self.scope != Scope::ShortForm || !changed.changes.is_empty() {
             changed.changes.extend(self.spread(&planned, &changed.changes));
         }
-        if self.scope == Scope::Everything && Client::connect(&self.socket)?.knows_ports()? {
+        if self.scope == Scope::Everything {
             changed.changes.extend(planned.open_ports()?);
-            if !quorate_host::build::is_before_0_5(&status.version) {
-                changed.changes.extend(planned.modernize()?);
-            } else {
-                planned.notes += UPGRADE_FIRST;
-            }
+            changed.changes.extend(planned.modernize()?);
         }
-        planned.settings = self.approved(planned.settings, &status.version)?;
+        let files = self.host.as_ref().map(|host| Files::read(&host.file)).transpose()?;
+        planned.settings = planned.settings.approved(&self.present, files.as_ref())?;
         if planned.settings.0.contains_key(APPROVAL) && !planned.settings.has_claims_of(&self.present) {
             self.likely_cause
                 .get_or_insert("all hosts need the same root.key and root.pub".to_owned());
@@ -234,11 +228,7 @@ impl<'a> Change<'a> {
         }
         planned.refusal.clone().map_or(Ok(()), Err)?;
         growth::check(self, &status, &planned)?;
-        let _offered = self
-            .host
-            .as_ref()
-            .map(|host| host.send(&planned, &status))
-            .transpose()?;
+        let _offered = self.host.as_ref().map(|host| host.send(&planned)).transpose()?;
         if changed.changes.is_empty() && self.scope != Scope::Everything {
             return Ok(changed);
         }
@@ -260,25 +250,6 @@ impl<'a> Change<'a> {
             note(format!("note: this also gives all hosts this host's edit of {key}"));
         }
         edits
-    }
-
-    /// The `wanted` settings with root's approval, which nodes of a `version` before 0.4.0 cannot read.
-    fn approved(&self, wanted: SharedSettings, version: &str) -> Result<SharedSettings, Failure> {
-        if !quorate_host::build::is_before_0_4(version) {
-            let files = self.host.as_ref().map(|host| Files::read(&host.file)).transpose()?;
-            return Ok(wanted.approved(&self.present, files.as_ref())?);
-        }
-        if self.host.iter().any(|host| host.file.with_file_name(ROOT_PUB).exists())
-            && !wanted.has_claims_of(&self.present)
-        {
-            let what = format!("version {version} cannot carry root's approval of other addresses or bridges");
-            return Err(Failure::unchanged(
-                Exit::Config,
-                what,
-                "run `quorate upgrade` first, or remove root.pub on all hosts",
-            ));
-        }
-        Ok(wanted)
     }
 
     fn proposal(
@@ -463,7 +434,7 @@ impl<'a> Change<'a> {
             ));
         }
         let checked = || {
-            let status = match admin::client::whole_status(&self.socket) {
+            let status = match admin::client::status(&self.socket) {
                 Ok(status) => status,
                 Err(error) => return self.if_removed(&error).map(Err),
             };
@@ -523,21 +494,19 @@ impl<'a> Change<'a> {
     fn adopt(&self, since: Index, ends: bool) -> Result<u64, Failure> {
         self.order(Step::Adopt { since })?;
         let mut ordered_at = Instant::now();
-        let is_adopted = || match admin::client::whole_status(&self.socket) {
+        let is_adopted = || match admin::client::status(&self.socket) {
             Err(AdminError::NotRunning(_)) if ends && self.is_own_removed() != Some(false) => {
                 let kept = self.host.as_ref().and_then(|host| Config::at_start(&host.file).ok());
                 Some(Ok(kept
                     .map_or(since, |config| config.cluster.revised_at().max(since))
                     .0))
             }
-            Ok(WholeStatus { upgrade, .. })
-                if upgrade.trial.as_ref().is_some_and(|proposed| proposed.since == since.0) =>
-            {
+            Ok(Status { upgrade, .. }) if upgrade.trial.as_ref().is_some_and(|proposed| proposed.since == since.0) => {
                 let is_due = ordered_at.elapsed() > REPEAT_AFTER;
                 is_due.then(|| ordered_at = Instant::now())?;
                 self.order(Step::Adopt { since }).err().map(Err)
             }
-            Ok(WholeStatus { upgrade, .. }) if matches!(upgrade.process, Process::Running | Process::StandsIn) => {
+            Ok(Status { upgrade, .. }) if matches!(upgrade.process, Process::Running | Process::StandsIn) => {
                 let entry = Client::connect(&self.socket).and_then(Client::settings).ok()?.revision;
                 let lost = || {
                     Failure::unchanged(
@@ -568,6 +537,6 @@ pub fn show(changes: &[Difference]) -> String {
 }
 
 /// Whether enough nodes check proposals for a change.
-fn most_follow(status: &WholeStatus) -> bool {
+fn most_follow(status: &Status) -> bool {
     2 * status.nodes.iter().filter(|node| node.state.follows()).count() > status.nodes.len()
 }

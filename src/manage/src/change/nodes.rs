@@ -367,11 +367,11 @@ fn invitation(file: &Path, node: &str) -> Result<Invitation, Failure> {
             Failure::io(&error, format!("{path}: {error}"), fix)
         }
     };
-    if let Some(unfinished) = crate::in_force::unfinished_move(file) {
+    if let Some(unfinished) = crate::fate::unfinished_move(file) {
         return Err(Failure::new(Exit::Config, unfinished.found, unfinished.remedy));
     }
     let (cluster, secrets) = (file.with_file_name("cluster.toml"), file.with_file_name("secrets"));
-    let (config, files) = (crate::in_force::settings(file)?.in_force, Files::read(file)?);
+    let (config, files) = (Config::in_force(file)?, Files::read(file)?);
     files.check_copy(&config.shared)?;
     let mut invitation = Invitation {
         machine: config.cluster.machine.clone(),
@@ -453,7 +453,7 @@ fn add_key(
     id: NodeId,
     key: PublicKey,
 ) -> Result<String, Failure> {
-    let status = majority::known(|| admin::client::whole_status(&config.admin.socket).ok(), |_| false)?;
+    let status = majority::known(|| admin::client::status(&config.admin.socket).ok(), |_| false)?;
     let most_listen = || 2 * listening(config).count() > config.cluster.current_nodes().count();
     if status.is_none() && config.settings_from_log && most_listen() {
         let why = "this host's node does not answer, so the others would not learn the new key";

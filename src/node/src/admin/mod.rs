@@ -20,7 +20,6 @@ mod request;
 mod server;
 mod settings;
 mod status;
-mod successor;
 mod upgrade;
 pub mod waits;
 
@@ -45,12 +44,8 @@ pub use quorate_membership::report::NodeState;
 pub use request::Request;
 pub use server::AdminServer;
 pub use settings::SettingsStatus;
-pub use status::Status;
-pub use status::{PERCENTILE_SAMPLES, WholeStatus};
+pub use status::{PERCENTILE_SAMPLES, Status};
 pub use upgrade::{Process, ProposalStatus, TriedStatus, UpgradeStatus};
-
-// Names of release 0.2.0.
-pub use ProposalStatus as TrialStatus;
 
 use quorate_protocol::log::moving::MoveNotice;
 use quorate_protocol::log::{Index, Order, Payload};
@@ -64,15 +59,6 @@ pub const CONSOLE_PORT: u8 = 0;
 pub trait AdminBackend: Send + Sync + 'static {
     /// How the node is.
     fn status(&self) -> impl Future<Output = Result<Status, Refusal>> + Send;
-    /// The same with all that it knows.
-    fn whole_status(&self) -> impl Future<Output = Result<WholeStatus, Refusal>> + Send {
-        async {
-            Ok(WholeStatus {
-                waits: waits::said(),
-                ..self.status().await?.into()
-            })
-        }
-    }
     /// The directory of this host's recorder.
     fn recorder(&self) -> Option<&quorate_host::recorder::Directory> {
         None
@@ -191,14 +177,4 @@ pub(crate) async fn ask_recorder<T: serde::de::DeserializeOwned + Send + 'static
     tokio::task::spawn_blocking(move || recorder.ask(&request, Duration::from_secs(1)).ok())
         .await
         .ok()?
-}
-
-/// How a node begins its answer to a request that it cannot read.
-const UNKNOWN_REQUEST: &str = "not a request";
-
-impl AdminError {
-    /// Whether the node runs a version that does not know the request.
-    pub fn is_unknown_request(&self) -> bool {
-        matches!(self, AdminError::Refused(why) if why.starts_with(UNKNOWN_REQUEST))
-    }
 }

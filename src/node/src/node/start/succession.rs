@@ -52,7 +52,7 @@ pub(super) async fn succeed(setup: &NodeSetup, predecessor: Predecessor) -> Resu
         Ok((clock::mono_ns(), log.incarnate(config.me).await?))
     };
     let (asked_at, incarnation) = quietly(incarnate).await?;
-    let mut inherited = predecessor.take_over(kept, asked_at)?;
+    let mut inherited = predecessor.take_over(asked_at)?;
     let mut taps = adopt(kept, &mut inherited)?;
     taps.extend(new_taps);
     Ok(Prepared {
@@ -110,8 +110,8 @@ pub(super) async fn hand_over(
     let successor = successor.and_then(|successor| successor.go(&leaving.end, digest).map(|()| successor));
     // These take long to end, and are in nobody's way.
     let slow = (
-        node.uploader.take().map(|uploader| uploader.give_up()),
-        node.copier.take().inspect(Copier::give_up),
+        node.checkpoints.uploader.take().map(|uploader| uploader.give_up()),
+        node.checkpoints.copier.take().inspect(Copier::give_up),
         node.log.clone(),
     );
     close(node, stop, &mut leaving).await;

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 
@@ -42,8 +43,6 @@ struct Present {
     received: u64,
     yielded: bool,
     is_switch: bool,
-    /// Only a guest without a copy has one here.
-    draft: Option<Arc<Draft>>,
 }
 
 /// Everything the thread owns.
@@ -152,8 +151,7 @@ impl Relay {
             News::Looks => self.collect(),
             News::Vote(vote) => self.tell(Notice::Vote(self.checked(vote)?)),
             News::Unsaved(mut unsaved) => {
-                let copy = self.guest.files.lending.as_ref().map(|it| it.copy());
-                unsaved.unsynced_bytes = copy.map_or(0, |copy| copy.unsynced_bytes());
+                unsaved.unsynced_bytes = self.guest.copy().unsynced_bytes();
                 self.tell(Notice::Unsaved(unsaved));
             }
             News::Frozen { outline, uploads } => self.begin_draft(*outline, uploads)?,
@@ -196,7 +194,6 @@ impl Relay {
             received,
             yielded: self.yields.now(),
             is_switch: turns.contains(&ClusterEvent::Switched),
-            draft: None,
         });
         Ok(())
     }
@@ -241,12 +238,11 @@ impl Relay {
             serial: ran.serial,
             dropped: ran.dropped,
             drops: ran.drops.iter().map(|dropped| dropped.why).collect(),
-            wrong_source: ran.wrong_source,
+            wrong_source: checked_source(ran.wrong_source, self.egress.outlets().count())?,
             received: present.received,
             views,
             vote: ran.vote.map(|vote| self.checked(vote)).transpose()?,
             snapshot_ns: ran.snapshot_ns,
-            snapshot: present.draft,
             differs: ran.differs,
             stopped: ran.stopped,
             disks: ran.disks,
@@ -300,8 +296,7 @@ impl Relay {
             .draft(outline, self.guest.connection.news.take_tail())?;
         let mut draft = Draft { digest, ..outline };
         while self.guest.add_blocks(&mut draft)? {}
-        match &mut self.present {
-            Some(present) if self.guest.drafts.is_none() => present.draft = Some(Arc::new(draft)),
+        match &self.present {
             None if let Ok(Job::Command(Command::Evidence { reply })) = self.handed.try_recv() => {
                 drop(reply.send(Box::new(draft)))
             }
@@ -361,6 +356,14 @@ impl Relay {
         self.pictures.insert(seat, picture.clone());
         to.send_replace(Some(picture));
         Ok(())
+    }
+}
+
+/// A wrong source address comes from a translation, which only the first so many `nics` can have.
+pub(super) fn checked_source(source: Option<(u8, IpAddr)>, nics: usize) -> io::Result<Option<(u8, IpAddr)>> {
+    match source {
+        Some((nic, _)) if usize::from(nic) >= nics => Err(invalid("a packet from a NIC without a network")),
+        source => Ok(source),
     }
 }
 

@@ -14,7 +14,7 @@ use crate::demo;
 #[test]
 fn the_demo_tells_what_a_client_in_each_city_sees() {
     let directory = tempfile::tempdir().unwrap();
-    let Some(child) = demo::start(directory.path(), &["--json", "--apart", "20ms"]) else {
+    let Some(child) = demo::start(directory.path(), &["--json", "--rtt", "20ms"]) else {
         return;
     };
     let output = child.wait_with_output().unwrap();

@@ -218,7 +218,7 @@ fn a_version_that_fails_does_not_lose_the_machine() {
     fs::write(&broken, "#!/bin/sh\nexit 1\n").unwrap();
     fs::set_permissions(&broken, PermissionsExt::from_mode(0o755)).unwrap();
     fails(&lab, &["--try", "3.0"], 65, "node0: failed");
-    fails(&lab, &["3.0", "--may-differ"], 75, "failed");
+    fails(&lab, &["3.0", "--allow-divergence"], 75, "failed");
 
     // A shadow opens no socket, so this shows only when it takes over: on all nodes at once.
     let settings = [0, 1, 2].map(|index| lab.cluster.node_directory(index).join("node.toml"));
@@ -315,7 +315,7 @@ fn checkpoints_go_on_after_all_nodes_took_the_whole_state() {
     (0..3).for_each(|index| flip_bits(lab.shadow(index)));
     let all_differ = || lab.prints(0, &["status"]).matches("first difference").count() == 3;
     lab.cluster.wait_for("the differences", TIMEOUT, all_differ).unwrap();
-    lab.prints(0, &["upgrade", "2.0", "--may-differ"]);
+    lab.prints(0, &["upgrade", "2.0", "--allow-divergence"]);
     all_run(&lab, "2.0", "2.0", Process::Running);
     lab.wait_for_checkpoint();
     for index in 0..3 {

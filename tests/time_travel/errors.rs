@@ -80,7 +80,7 @@ fn every_failure_has_its_words_and_its_code() {
     site.fails(&[], 78, &["no machine \"window\"; there are: door"]);
     edit(&site, "cluster.toml", "machine = \"window\"", "machine = \"door\"");
     edit(&site, "cluster.toml", "sqlite:door.db", "postgresql://u@127.0.0.1:1/db");
-    site.fails(&["--patience", "0.2"], 69, &["the database is not available"]);
+    site.fails(&["--timeout", "0.2"], 69, &["the database is not available"]);
     edit(&site, "cluster.toml", "postgresql://u@127.0.0.1:1/db", "sqlite:door.db");
     site.replay(&[]);
 }

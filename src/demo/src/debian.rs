@@ -305,37 +305,13 @@ impl Debian {
     /// # Errors
     /// It does not boot.
     pub fn solo(&self, second_disk: &Path, cpus: u8) -> Result<Solo, DebianError> {
-        let mut solo = self.solo_as_released(second_disk, cpus, PC_HARDWARE)?;
+        let mut cluster = self.solo_cluster(&format!("[[guest.disk]]\nimage = {second_disk:?}\nraw = true\n"))?;
+        if cpus > 1 {
+            (cluster.guest.cpus, cluster.guest.cpus_max) = (Some(cpus), Some(cpus));
+        }
+        let mut solo = self.boot(&cluster, &GuestFiles::open(&cluster)?, &mut |_, _| {})?;
         solo.use_latest_revision();
         Ok(solo)
-    }
-
-    /// The same with the processor of release 0.2.0, and on a PC with this `hardware` version.
-    ///
-    /// # Errors
-    /// It does not boot.
-    pub fn solo_as_released(&self, second_disk: &Path, cpus: u8, hardware: u8) -> Result<Solo, DebianError> {
-        self.solo_with(second_disk, |guest| {
-            if cpus > 1 {
-                (guest.cpus, guest.cpus_max) = (Some(cpus), Some(cpus));
-            }
-            guest.hardware = guest.hardware.and(Some(hardware));
-            guest.choices.is_version_4 &= hardware == 4;
-        })
-    }
-
-    /// The machine by itself with `second_disk`, after `change` has had its settings.
-    ///
-    /// # Errors
-    /// It does not boot.
-    pub fn solo_with(
-        &self,
-        second_disk: &Path,
-        change: impl FnOnce(&mut quorate_guest::settings::Guest),
-    ) -> Result<Solo, DebianError> {
-        let mut cluster = self.solo_cluster(&format!("[[guest.disk]]\nimage = {second_disk:?}\nraw = true\n"))?;
-        change(&mut cluster.guest);
-        self.boot(&cluster, &GuestFiles::open(&cluster)?, &mut |_, _| {})
     }
 
     fn boot(

@@ -2,7 +2,7 @@
 
 use quorate_host::writes::Rate;
 pub use quorate_membership::health::Part;
-use quorate_membership::health::{Fitness, HostHealth, Vitals, judge_alone};
+use quorate_membership::health::{Fitness, HostHealth, Part, Vitals, judge_alone};
 use quorate_membership::report::HostReport;
 use quorate_membership::survey::excuse;
 use quorate_membership::tolerance::Standing;
@@ -88,10 +88,12 @@ impl HostCondition {
 
     /// `None`: it is not heard.
     fn of(health: &HostHealth) -> Option<HostCondition> {
+        let mut slow = HostVerdict::of(health).ailments;
+        slow.retain(|it| !matches!(it.part, Part::Clock | Part::Address)); // these are wrong, not slow
         Some(HostCondition {
             node: health.host.clone(),
             free_disk_bytes: health.vitals.as_ref()?.disk.free_bytes,
-            slow: HostVerdict::of(health).ailments,
+            slow,
         })
     }
 }

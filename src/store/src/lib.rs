@@ -62,9 +62,6 @@ pub use survey::survey_without_hosts;
 use quorate_protocol::log::LogError;
 use quorate_protocol::log::rows::{before_hole, check_size, no_genesis};
 
-// Names of release 0.1.0.
-pub use TIMEOUT as PATIENCE;
-
 /// Terms in an era: a loss of entries that an operator accepts begins the next one. Several takeovers a second would not use them up in ten
 /// years.
 pub const ERA_TERMS: u64 = 1_000_000_000;

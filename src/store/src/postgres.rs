@@ -25,7 +25,6 @@ mod fault;
 mod heartbeat;
 mod hollow;
 mod hosts;
-pub mod lane;
 mod licence;
 mod machines;
 mod paging;

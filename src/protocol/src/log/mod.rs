@@ -48,9 +48,6 @@ pub use upgrade::{EncodedDeviceConfig, Finding, Step, Version};
 
 use serde::{Deserialize, Serialize};
 
-// Names of release 0.1.0.
-pub use EncodedDeviceConfig as EncodedOutline;
-
 /// Position of an entry in the log. 0 is the genesis entry.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Index(pub u64);

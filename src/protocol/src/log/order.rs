@@ -187,12 +187,6 @@ impl Session {
         self.order(0, anchor, Act::Type { port, bytes })
     }
 
-    /// The former name of [`Self::dry_run`].
-    #[must_use]
-    pub fn trial(&self, anchor: Anchor) -> Order {
-        self.dry_run(anchor)
-    }
-
     /// The next order.
     pub fn sign(&mut self, anchor: Anchor, act: Act) -> Order {
         self.count += 1;

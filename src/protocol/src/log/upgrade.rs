@@ -10,10 +10,6 @@ use serde::{Deserialize, Serialize};
 
 use super::{Index, Proposal};
 
-// Names of release 0.1.0.
-pub use DeviceConfigTooLong as OutlineTooLong;
-pub use EncodedDeviceConfig as EncodedOutline;
-
 /// Most bytes of a version's name.
 pub const VERSION_BYTES_MAX: usize = 48;
 /// Most bytes of a [`Step`] or a [`Finding`] in an entry, without an outline.
@@ -145,10 +141,6 @@ impl Step {
             Step::Propose(proposal) => proposal.outline.as_ref(),
             Step::Try(_) | Step::Cancel | Step::Switch { .. } | Step::Adopt { .. } => None,
         }
-    }
-
-    pub fn outline(&self) -> Option<&EncodedDeviceConfig> {
-        self.device_config()
     }
 
     pub(super) fn encoded_bytes_max(&self) -> usize {

@@ -344,12 +344,6 @@ impl Readiness {
         matches!(self, Readiness::EdgeUnfit | Readiness::Draining)
     }
 
-    /// The former name of [`Self::is_silent_node`].
-    #[must_use]
-    pub fn is_witness(self) -> bool {
-        self.is_silent_node()
-    }
-
     /// Whether the node is present and executes entries. During a split, no node can do more.
     #[must_use]
     pub fn takes_part(self) -> bool {

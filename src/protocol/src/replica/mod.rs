@@ -119,9 +119,6 @@ use status::{Reports, STATUS_EVERY_NS};
 use stored::Stored;
 use tenure::Tenure;
 
-// Names of release 0.1.0.
-pub use cluster_state as roll;
-
 /// One node's part in the agreement.
 #[derive(Debug)]
 pub struct Replica {
@@ -313,10 +310,6 @@ impl Replica {
         self.follower.cluster_state()
     }
 
-    pub fn roll(&self) -> &ClusterState {
-        self.cluster_state()
-    }
-
     /// This node's inputs that wait for their commit.
     #[must_use]
     pub fn pending(&self) -> usize {
@@ -368,12 +361,6 @@ impl Replica {
         self.drafts.is_last(self.cluster_state())
     }
 
-    /// The former name of [`Self::is_draft_last`].
-    #[must_use]
-    pub fn is_snapshot_last(&self) -> bool {
-        self.is_draft_last()
-    }
-
     /// This node's vote on the draft at `index`, if a checkpoint still waits for that. A node that is catching up casts no other votes,
     /// and taking a large draft is enough to fall behind.
     #[must_use]
@@ -381,22 +368,10 @@ impl Replica {
         drafts::vote(self.cluster_state(), index, digest)
     }
 
-    /// The former name of [`Self::vote_on_draft`].
-    #[must_use]
-    pub fn vote_on_snapshot(&self, index: Index, digest: [u8; 32]) -> Option<Payload> {
-        self.vote_on_draft(index, digest)
-    }
-
     /// The newest entry, if it is a cutover.
     #[must_use]
     pub fn cutover_at(&self) -> Option<&Entry> {
         self.follower.has_cut_over().then(|| self.follower.end())
-    }
-
-    /// The former name of [`Self::cutover_at`].
-    #[must_use]
-    pub fn switched_at(&self) -> Option<&Entry> {
-        self.cutover_at()
     }
 
     /// Takes this node's inputs that are not in the log and that its successor should offer. A client would otherwise wait for its

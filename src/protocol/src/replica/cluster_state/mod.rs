@@ -39,13 +39,6 @@ use versions::Versions;
 pub use versions::{ActiveProposal, Obstacle};
 pub use web_users::WebUsers;
 
-// Names of release 0.1.0.
-pub use self::{AuditAction as Deed, ClusterEvent as Turn, ClusterState as Roll, WebUsers as Visitors};
-
-// Names of release 0.2.0.
-pub use ActiveProposal as Trial;
-pub use SettingsEntry as Revision;
-
 /// The state of the cluster according to the log.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterState {
@@ -281,10 +274,6 @@ impl ClusterState {
     #[must_use]
     pub fn web_users(&self) -> &WebUsers {
         &self.web_users
-    }
-
-    pub fn visitors(&self) -> &WebUsers {
-        self.web_users()
     }
 }
 

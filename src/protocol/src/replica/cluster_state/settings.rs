@@ -34,12 +34,6 @@ impl ClusterState {
         self.versions.settings.settings_entry.as_ref()
     }
 
-    /// The former name of [`Self::settings_entry`].
-    #[must_use]
-    pub fn revision(&self) -> Option<&SettingsEntry> {
-        self.settings_entry()
-    }
-
     /// The settings on trial.
     #[must_use]
     pub fn proposal(&self) -> Option<&Proposal> {

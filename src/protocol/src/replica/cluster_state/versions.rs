@@ -127,12 +127,6 @@ impl ClusterState {
         self.versions.active.as_ref()
     }
 
-    /// The former name of [`Self::active_proposal`].
-    #[must_use]
-    pub fn trial(&self) -> Option<&ActiveProposal> {
-        self.active_proposal()
-    }
-
     /// What the present process of `node` has found in the trial.
     #[must_use]
     pub fn finding(&self, node: NodeId) -> Option<Finding> {
@@ -149,11 +143,6 @@ impl ClusterState {
             self.proposal().is_none() && self.active_proposal().is_some_and(|active| active.version == *version);
         is_tried.then_some(()).ok_or(Obstacle::Untried)?;
         self.is_backed(may_differ, None)
-    }
-
-    /// The former name of [`Self::may_cut_over`].
-    pub fn may_switch(&self, version: &Version, may_differ: bool) -> Result<(), Obstacle> {
-        self.may_cut_over(version, may_differ)
     }
 
     /// Whether all ready nodes have succeeded in the trial, and more than half of the nodes besides the one that is `leaving`.

@@ -9,7 +9,7 @@ use harness::members::{MACHINE, Members};
 use nix::sys::signal::{Signal, kill};
 use quorate_protocol::log::{Index, Log, LogError, NodeId};
 use quorate_store::etcd::membership::Membership;
-use quorate_store::etcd::reports::of_members;
+use quorate_store::etcd::reports::{of_members, outdated, ranks_at, roster};
 use quorate_store::etcd::status::{self, MemberState, MemberStatus};
 use quorate_store::etcd::url::Url;
 use quorate_store::member::{self, Settings, found_file, order_recovery};
@@ -45,16 +45,6 @@ fn is_generation(generation: u64) -> impl Fn(&[MemberStatus]) -> bool {
 
 async fn generation(members: &Members) -> u64 {
     status::members(&members.url, MACHINE).await.unwrap()[0].generation
-}
-
-/// As a node does. A new roster restarts each member's service, and no member is removed while one that stays does not answer.
-async fn follow(store: &Etcd, wanted: &Membership) {
-    let until = tokio::time::Instant::now() + TIMEOUT;
-    while let Err(error) = store.follow(wanted).await {
-        let is_early = matches!(&error, LogError::Unavailable(why) if why.contains("quorum needs"));
-        assert!(is_early && tokio::time::Instant::now() < until, "{error}");
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
 }
 
 #[tokio::test]
@@ -250,7 +240,7 @@ async fn the_members_keep_their_ports_open_while_the_roster_changes() {
     };
     let change = async {
         let store = Etcd::open(&members.url, MACHINE, TIMEOUT, Missing::Refuse);
-        follow(&store.await.unwrap(), &wanted).await;
+        store.await.unwrap().follow(&wanted).await.unwrap();
         // Only the new service of a member tries no path to the removed host.
         loop {
             let survey = of_members(&members.url, MACHINE).await.unwrap();
@@ -283,29 +273,42 @@ async fn the_members_keep_their_ports_open_while_the_roster_changes() {
         .await;
 }
 
+/// The store's URL with only member c, behind a proxy that drops so many connections, and then passes one on.
+async fn behind_proxy(members: &Members, dropped: usize) -> Url {
+    let mut url = Url::parse(&members.url).unwrap();
+    url.members.drain(..2);
+    let (member, service) = (url.members[0].address, url.members[0].service());
+    let proxy = tokio::net::TcpListener::bind((service.ip(), 0)).await.unwrap();
+    let port = proxy.local_addr().unwrap().port() - (service.port() - member.port());
+    url.members[0].address.set_port(port);
+    tokio::spawn(async move {
+        for _ in 0..dropped {
+            drop(proxy.accept().await.unwrap());
+        }
+        let (mut near, _) = proxy.accept().await.unwrap();
+        let mut far = tokio::net::TcpStream::connect(service).await.unwrap();
+        let _ = tokio::io::copy_bidirectional(&mut near, &mut far).await; // the client may reset its connection
+    });
+    url
+}
+
 #[tokio::test]
-async fn a_survey_asks_once_more_after_a_dropped_connection() {
+async fn a_member_is_asked_once_more_after_a_dropped_connection() {
     let Some(members) = Members::start(false).await else {
         return;
     };
-    let _log = begun(&members).await;
-    members.wait("all", |all| all.iter().all(|it| it.state.is_up())).await;
-    for (dropped, is_up) in [(1, true), (2, false)] {
-        let mut url = Url::parse(&members.url).unwrap();
-        let (member, service) = (url.members[2].address, url.members[2].service());
-        let proxy = tokio::net::TcpListener::bind((service.ip(), 0)).await.unwrap();
-        let port = proxy.local_addr().unwrap().port() - (service.port() - member.port());
-        url.members[2].address.set_port(port);
-        tokio::spawn(async move {
-            for _ in 0..dropped {
-                drop(proxy.accept().await.unwrap());
-            }
-            let (mut near, _) = proxy.accept().await.unwrap();
-            let mut far = tokio::net::TcpStream::connect(service).await.unwrap();
-            let _ = tokio::io::copy_bidirectional(&mut near, &mut far).await; // the survey may reset its connection
-        });
-        let survey = of_members(&url.to_string(), MACHINE).await.unwrap();
-        assert_eq!(survey.is_up("c"), is_up, "{dropped}: {:?}", survey.member("c"));
+    for (dropped, answers) in [(1, true), (2, false)] {
+        let url = async || behind_proxy(&members, dropped).await;
+        // A survey also asks the first member for the hosts' health, which must not use up the proxy's drops.
+        let mut all = Url::parse(&members.url).unwrap();
+        all.members[2] = url().await.members.remove(0);
+        let survey = of_members(&all.to_string(), MACHINE).await.unwrap();
+        assert_eq!(survey.is_up("c"), answers, "{dropped}: {:?}", survey.member("c"));
+        let ranks = ranks_at(&url().await.to_string(), MACHINE).await.unwrap();
+        assert_eq!(ranks.len(), usize::from(answers));
+        assert_eq!(roster(&url().await, MACHINE).await.unwrap().is_some(), answers);
+        let [old, silent] = outdated(&url().await.to_string(), MACHINE).await.unwrap();
+        assert_eq!((old.len(), silent.is_empty()), (0, answers));
     }
 }
 
@@ -393,15 +396,18 @@ async fn a_host_whose_disk_does_not_write_is_not_relied_on() {
     );
     std::os::unix::fs::symlink("/dev/full", &link).unwrap();
     fs::rename(link, &file).unwrap();
-    let says = |text: &'static str| move |all: &[MemberStatus]| status::protection(all).starts_with(text);
-    members
-        .wait(
-            "the verdict",
-            says("no further host may fail. On c, the disk fails: No space"),
-        )
-        .await;
+    let is_full = |why: &Option<String>| {
+        why.as_ref()
+            .is_some_and(|why| why.starts_with("its disk fails: No space"))
+    };
+    members.wait("the fault", |all| is_full(&all[2].fault)).await;
+    let survey = of_members(&members.url, MACHINE).await.unwrap();
+    assert!(is_full(&survey.standings[2].risk), "{:?}", survey.standings);
+    let verdict = survey.tolerance.summary;
+    assert!(verdict.contains("On c, the disk fails: No space"), "{verdict}");
     fs::remove_file(file).unwrap();
-    members.wait("the disk to work", says("any one host may fail")).await;
+    let is_sound = |it: &MemberStatus| it.state.is_up() && it.fault.is_none();
+    members.wait("the disk to work", |all| all.iter().all(is_sound)).await;
 }
 
 /// A member has to look during the election and then ask the former leader, which happens in a third of the rounds.

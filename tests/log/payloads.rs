@@ -84,21 +84,12 @@ async fn a_payload_outlasts_the_loss_or_the_damage_of_any_minority() {
 }
 
 #[tokio::test]
-async fn entries_go_into_etcd_while_most_members_take_no_payload_or_another_version_is_tried() {
+async fn entries_go_into_etcd_while_most_members_take_no_payload() {
     let Some(members) = Members::start(true).await else {
         return;
     };
     let log = begun(&members).await;
     let sent = until_sent(&members, &log, 2).await;
-    log.write_as_before(true);
-    append(&log, sent + 1..=sent + 1, LONG).await;
-    members
-        .wait("the archives", |all| all[..2].iter().all(|it| it.archived == sent + 1))
-        .await;
-    assert!(has(&log, sent + 1).await && file(&members, 2, sent + 1).is_none());
-    log.write_as_before(false);
-
-    let sent = until_sent(&members, &log, sent + 2).await;
     for at in [1, 2] {
         let directory = members.state_dir(at).join("test.store/payloads");
         fs::rename(&directory, directory.with_extension("away")).unwrap();

@@ -67,7 +67,7 @@ impl Roster {
     }
 }
 
-/// No member's name has a space, and release 0.2.0 reads no other list.
+/// No member's name has a space, so the list of the removed ones can hold this mark.
 fn moved((name, address): &Host) -> Host {
     (format!("{name} moved"), *address)
 }

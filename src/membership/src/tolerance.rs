@@ -33,8 +33,6 @@ pub struct Standing {
     pub risk: Option<String>,
     /// The paths from it that are not proved.
     pub blocked: Vec<Blocked>,
-    /// Its member is too old to try its paths. The verdict says so, but counts the host, because an upgrade waits for the verdict.
-    pub tries_no_paths: bool,
     /// Nothing is heard from it, so it may be off, or go on without the others.
     pub is_silent: bool,
     /// Its node will serve when it has replayed the log.
@@ -129,7 +127,7 @@ impl Standing {
         Some(format!("{}: {}", self.name, self.fault()?))
     }
 
-    /// Its fault as a sentence. Members of all releases word their own faults, and call their host "it".
+    /// Its fault as a sentence. Members word their own faults, and call their host "it".
     fn sentence(&self) -> Option<String> {
         let (name, why) = (&self.name, self.fault()?);
         Some(match why.split_once(' ') {
@@ -205,23 +203,16 @@ pub(crate) fn tolerance(store: StoreKind, hosts: &[Standing]) -> Tolerance {
 
 /// The verdict on `hosts` that run the guest.
 fn in_words(hosts: &[Standing], spare_hosts: i64) -> String {
-    let names = |is_so: fn(&Standing) -> bool| Vec::from_iter(hosts.iter().filter(|it| is_so(it)).map(|it| &*it.name));
-    let caveat = match &names(|host| host.tries_no_paths)[..] {
-        [] => String::new(),
-        old => format!(
-            ", unless a port is closed. Restart the store member on {}, because its older version does not test the ports",
-            old.join(", ")
-        ),
-    };
-    match (spare_hosts, &names(|host| host.vote.is_some())[..]) {
+    let voters = Vec::from_iter(hosts.iter().filter(|it| it.vote.is_some()).map(|it| &*it.name));
+    match (spare_hosts, &voters[..]) {
         (_, [only]) => format!("the machine is only on host {only}. If that host is lost, the machine is lost"),
         (_, [one, other]) => format!("every entry is on {one} and {other}, but the guest pauses if either host fails"),
         (0, _) if matches!(VOTES.spare(hosts, |_| true), Some(..=0)) => {
             "the guest pauses if one more host fails".to_owned()
         }
         (0, _) => "no further host may fail".to_owned(),
-        (1, _) => format!("any one host may fail{caveat}"),
-        (spare, _) => format!("any {spare} hosts may fail{caveat}"),
+        (1, _) => "any one host may fail".to_owned(),
+        (spare, _) => format!("any {spare} hosts may fail"),
     }
 }
 

@@ -262,12 +262,6 @@ impl Log for AnyLog {
         }
     }
 
-    fn write_as_before(&self, is_needed: bool) {
-        if let AnyLog::Etcd(log) = self {
-            log.write_as_before(is_needed);
-        }
-    }
-
     fn stub_for(&self, host: &str, id: u128) -> Option<Vec<u8>> {
         match self {
             AnyLog::Etcd(log) => log.stub_for(host, id),

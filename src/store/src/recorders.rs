@@ -14,7 +14,7 @@ use crate::etcd::reports::{Paths, survey};
 use crate::etcd::service;
 use crate::etcd::url::Url;
 use crate::rpc::channel::{Channel, framed_parts};
-use crate::rpc::{OTHER_VERSION, Refusal, encode, is_too_old};
+use crate::rpc::{Refusal, encode};
 
 const PAUSES_WITHIN: Duration = Duration::from_secs(1);
 
@@ -65,9 +65,6 @@ impl Hosts {
             .map_err(LogError::Unavailable)?;
         match postcard::take_from_bytes::<Result<(), Refusal>>(&answer) {
             Ok((Ok(()), rest)) => Ok(answer.slice_ref(rest)),
-            Ok((answer, _)) if is_too_old(&answer) => Err(LogError::Unavailable(format!(
-                "{OTHER_VERSION}; after an upgrade, restart quorate-store@.service there"
-            ))),
             Ok((Err(refusal), _)) => Err(LogError::Unavailable(refusal.to_string())),
             Err(error) => Err(LogError::Unavailable(error.to_string())),
         }

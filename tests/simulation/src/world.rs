@@ -255,7 +255,7 @@ pub struct World {
     mutation: Mutation,
     /// The setting `catch_up = "fast"`.
     pub catches_up_fast: bool,
-    /// False: the shell is one of release 0.4.0, which knows no horizons.
+    /// False: no sequencer opens a grant.
     pub has_horizons: bool,
     /// Lines of what happened, newest last; `None`: not wanted.
     pub transcript: Option<VecDeque<String>>,

@@ -40,7 +40,7 @@ pub struct MemberReport {
     pub fault: Option<String>,
     /// The kind of that fault, if it decides something.
     pub trouble: Option<Trouble>,
-    /// What it has found lately of the other members' ports. `None`: it runs a release before 0.5.0, which tries none.
+    /// What it has found lately of the other members' ports. `None`: the member has not answered.
     pub paths: Option<Vec<Path>>,
 }
 

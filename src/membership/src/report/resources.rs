@@ -148,7 +148,7 @@ impl Resources {
         self.stocks.iter().find(|stock| stock.resource == resource)
     }
 
-    /// The memory, as the status has shown it since release 0.2.0.
+    /// The memory, as the status shows it.
     #[must_use]
     pub fn room(&self) -> Option<Room> {
         let free_bytes = |resource| Some(self.stock(resource)?.free.saturating_mul(1 << 20));

@@ -77,7 +77,6 @@ pub(super) fn standings(reports: &[HostReport], health: &[HostHealth]) -> Vec<St
             archive: (votes && !member.is_witness).then(|| vote.clone().and(archive)),
             vote: votes.then_some(vote),
             is_silent: state == MemberState::Unreachable,
-            tries_no_paths: state.is_up() && member.paths.is_none(),
             ..Standing::default()
         }
     };

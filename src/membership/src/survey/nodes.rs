@@ -130,7 +130,7 @@ pub(super) fn add(
             });
         }
     }
-    // A node of release 0.4.0 has no report, but is in its host's vitals. One of release 0.3.0 tells its member nothing.
+    // A node whose report does not arrive may still be in its host's vitals.
     let is_any_heard = !states.is_empty() || health.iter().flat_map(|host| &host.vitals).any(|it| it.node.is_some());
     let is_any_ready = states.values().any(|state| state.follows());
     for host in standings {
@@ -148,11 +148,10 @@ pub(super) fn add(
             None if is_any_ready => None,
             None if is_any_heard => in_vitals.or(has_node.then(|| Err("its node is lost".to_owned()))),
             None => {
-                let is_doubted = has_node && !host.tries_no_paths;
                 host.risk = host
                     .risk
                     .take()
-                    .or(is_doubted.then(|| "its node has not reported".to_owned()));
+                    .or(has_node.then(|| "its node has not reported".to_owned()));
                 None
             }
         };

@@ -44,8 +44,9 @@ pub(super) fn blocked_from(
     };
     let own = members::of(reports).find(|(host, _)| *host == from);
     let tried = own.and_then(|(_, own)| own.paths.as_ref());
+    let runs = own.is_some_and(|(_, own)| own.state.is_up() || own.paths.is_some());
     let mut all = Vec::new();
-    for (to, member) in members::of(reports).filter(|(to, _)| *to != from && tried.is_some()) {
+    for (to, member) in members::of(reports).filter(|(to, _)| *to != from && runs) {
         let measured = health.iter().find(|measured| measured.host == to);
         let is_hidden = member.state == MemberState::Unreachable && is_reached(reports, to);
         let mut ports = BTreeMap::<Obstacle, Vec<u16>>::new();

@@ -97,8 +97,8 @@ fn a_path_that_nobody_has_tried_is_not_good() {
         "no further host may fail. Host w has not yet reached a",
     );
     member(&mut reports, 2).paths = None;
-    let summary = "any one host may fail, unless a port is closed. Restart the store member on w, because its older version does not test the ports";
-    assert_verdict(&reports, 1, "abw", summary);
+    let summary = "no further host may fail. Host w has not yet reached a. Host w has not yet reached b";
+    assert_verdict(&reports, 0, "w", summary);
 }
 
 #[test]

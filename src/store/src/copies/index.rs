@@ -12,7 +12,7 @@
 //! 16 32  BLAKE3 of the contents; all zero for zeroes
 //! ```
 //! The file `RUN.sums` has a CRC-32 for each page of 128 records, which also covers the run's name, its length and the page's number.
-//! Release 0.3.0 writes none, and ignores it. A node writes such an index again when that has given the digest of its checkpoint.
+//! Release 0.3.0 wrote none. A node writes such an index again when that has given the digest of its checkpoint.
 
 use std::collections::VecDeque;
 use std::fs::File;

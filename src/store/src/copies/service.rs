@@ -32,9 +32,9 @@ pub(crate) enum Question {
     Blocks(Named, (i64, i64), u32),
     Changes(Named, ChangeKey, u32),
     ContentsAt(Index, Vec<Place>),
-    /// See [`relay`]. Release 0.3.0 refuses it.
+    /// See [`relay`].
     Recorder,
-    /// Returns the shared settings with which the node runs, as TOML. Release 0.4.0 refuses it.
+    /// Returns the shared settings with which the node runs, as TOML.
     Settings,
 }
 

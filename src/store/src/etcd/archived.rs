@@ -157,10 +157,8 @@ impl Etcd {
             .ok_or_else(|| silent("this host's archive"))?;
         let extent = self.extent().await?;
         for witness in self.client.nearest().iter().filter(|it| !archives.contains(it)) {
-            let backlog: Range<u64> = match self.ask(*witness, extent.marker, Ask::Backlog).await {
-                answer if crate::rpc::is_too_old(&answer) => 0..0,
-                answer => answer.map_err(|_| silent(self.client.name(*witness)))?,
-            };
+            let backlog = self.ask::<Range<u64>>(*witness, extent.marker, Ask::Backlog).await;
+            let backlog = backlog.map_err(|_| silent(self.client.name(*witness)))?;
             let before = (Index(backlog.start.saturating_sub(1)), 1);
             let is_past_skip = own.entries.start > own.start() && own.entries.contains(&before.0.0);
             let meets = own.checkpoint.is_some()

@@ -20,7 +20,7 @@ use super::service::{Ask, Holding, RETRY_AFTER};
 use super::{Etcd, archives, is_enough};
 use crate::checkpoints::Named;
 use crate::gathering::{Gathering, hashes};
-use crate::rpc::{Refusal, encode, is_too_old};
+use crate::rpc::{Refusal, encode};
 use crate::{
     AGREED, AtHand, ChangeKey, Changes, Content, Header, Page, Place, ReadableState, STORING, Store, StoredBlock, WHOLE,
 };
@@ -392,20 +392,11 @@ impl Etcd {
             if gathering.lacking.is_empty() {
                 break;
             }
-            let by_place = match &at {
-                Some((index, places)) => Some(
-                    self.ask(member, marker, Ask::ContentsAt(*index, gathering.among(places)))
-                        .await,
-                ),
-                None => None,
+            let ask = match &at {
+                Some((index, places)) => Ask::ContentsAt(*index, gathering.among(places)),
+                None => Ask::Contents(Vec::from_iter(gathering.lacking.clone())),
             };
-            let answer = match by_place.filter(|answer| !is_too_old(answer)) {
-                Some(answer) => answer,
-                None => {
-                    self.ask(member, marker, Ask::Contents(Vec::from_iter(gathering.lacking.clone())))
-                        .await
-                }
-            };
+            let answer = self.ask(member, marker, ask).await;
             gathering.take(answer.map_err(|refusal| format!("the archive of {}: {refusal}", self.client.name(member))));
         }
         Ok(gathering)

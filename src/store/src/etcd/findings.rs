@@ -80,10 +80,6 @@ fn of_guest(trouble: &GuestTrouble) -> Finding {
 fn of_verdict(survey: &Survey) -> Finding {
     let is_built_in = survey.store == StoreKind::BuiltIn;
     let (verdict, remedy) = match survey.tolerance.spare_hosts {
-        1.. if survey.standings.iter().any(|host| host.tries_no_paths) => (
-            Verdict::Unknown,
-            "restart quorate-store@ on these hosts, one after the other",
-        ),
         1.. if survey.is_service_down() => (Verdict::Look, "see the finding about the guest's service"),
         1.. => (Verdict::Good, ""),
         _ if survey.waits_for_room() => (Verdict::Look, "see the finding about the guest"),
@@ -188,4 +184,88 @@ fn of_member((name, member): (&str, &MemberReport), newest: u64, machine: &str) 
         }
     };
     Finding::new(&format!("store member {name}"), found, verdict, &remedy)
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_membership::Reason;
+    use quorate_membership::report::MemberState::{Follower, Leader, NoQuorum, NotJoined, Unreachable};
+    use quorate_membership::report::{HostReport, Listener, NodeReport, NodeState, Path};
+
+    use super::*;
+
+    const HOSTS: [&str; 3] = ["a", "b", "c"];
+
+    /// Of hosts with these `members`, whose nodes and paths are sound.
+    fn findings(members: &[MemberReport]) -> Vec<Finding> {
+        let hosts = || HOSTS[..members.len()].iter().map(ToString::to_string);
+        let paths = |to: String| {
+            Listener::ALL.map(|listener| Path {
+                to: to.clone(),
+                listener,
+                port: 0,
+                obstacle: None,
+            })
+        };
+        let report = |(host, member): (String, &MemberReport)| HostReport {
+            host,
+            member: Some(MemberReport {
+                paths: Some(hosts().flat_map(paths).collect()),
+                ..member.clone()
+            }),
+            node: Some(NodeReport {
+                states: hosts().map(|host| (host, NodeState::Ready)).collect(),
+                ..NodeReport::default()
+            }),
+        };
+        let reports = hosts().zip(members).map(report).collect();
+        of_survey(&Survey::of(StoreKind::BuiltIn, reports, Vec::new()), "door")
+    }
+
+    #[test]
+    fn a_member_that_waits_for_its_turn_to_join_is_no_fault() {
+        for (reason, trouble, verdict) in [
+            (Reason::Queued, Some(Trouble::Queued), Verdict::Look),
+            (Reason::Outranked, None, Verdict::Wrong),
+        ] {
+            let member = MemberReport {
+                state: NoQuorum,
+                fault: Some(reason.to_string()),
+                trouble,
+                ..MemberReport::default()
+            };
+            assert_eq!(findings(&[member])[1].verdict, verdict);
+        }
+    }
+
+    #[test]
+    fn a_small_database_is_not_shown_as_empty() {
+        let member = MemberReport {
+            state: Leader,
+            database_bytes: 20 << 10,
+            ..MemberReport::default()
+        };
+        let found = findings(&[member]).remove(1).found;
+        assert!(found.ends_with(", 1 MiB"), "{found}");
+    }
+
+    #[test]
+    fn protection_follows_from_the_voters_that_are_up() {
+        for (states, voters, said, verdict) in [
+            ([Leader, NotJoined, NotJoined], 1, "only on host a", Verdict::Look),
+            ([Leader, Follower, NotJoined], 2, "if either host fails", Verdict::Look),
+            ([Leader, Follower, Follower], 3, "any one host", Verdict::Good),
+            ([Leader, Follower, Unreachable], 3, "one more host", Verdict::Look),
+            ([Follower, Unreachable, Unreachable], 3, "one more host", Verdict::Look),
+            ([NoQuorum, Unreachable, Unreachable], 3, "no quorum", Verdict::Wrong),
+        ] {
+            let member = |state| MemberReport {
+                state,
+                voters: HOSTS.map(String::from)[..voters].to_vec(),
+                ..MemberReport::default()
+            };
+            let whole = findings(&states.map(member)).remove(0);
+            assert!(whole.found.contains(said) && whole.verdict == verdict, "{whole:?}");
+        }
+    }
 }

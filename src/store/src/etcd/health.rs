@@ -9,7 +9,7 @@ use super::Etcd;
 use super::client::Client;
 use super::service::{Request, exchange, request};
 use crate::rpc::channel::framed_parts;
-use crate::rpc::{encode, is_too_old};
+use crate::rpc::encode;
 use crate::watch::Gist;
 
 const ANSWER_WITHIN: Duration = Duration::from_millis(1500);
@@ -20,7 +20,7 @@ pub enum Told {
     Own(Health),
     /// By another one, whose clocks mean nothing here. It is empty if none answers.
     Other(Vec<HostHealth>),
-    /// Its member runs release 0.3.0, which measures nothing.
+    /// No monitor measures its host.
     Nothing,
 }
 
@@ -35,7 +35,6 @@ impl Etcd {
         let message = framed_parts(&[&encode(&Request::Health { node, known }), &json]);
         match exchange(&self.client, own, message, ANSWER_WITHIN).await {
             Ok((health, _)) => Told::Own(health),
-            answer if is_too_old(&answer) => Told::Nothing,
             Err(_) => Told::Other(nearest(&self.client).await),
         }
     }

@@ -11,7 +11,7 @@
 //!   data/NAME|lease, |node/ID, |beat/ID    the lease, each node's starts, and its heartbeat
 //!   data/NAME|floor             etcd has the entries from this one on, and the first      8 bytes, big-endian
 //!   data/NAME|row/!INDEX        [`Meta`]; the index is inverted, so the newest row is first
-//!                               The stub of a [payload](crate::payloads) may follow. Release 0.2.0 then waits for a piece that never comes
+//!                               The stub of a [payload](crate::payloads) may follow.
 //!   data/NAME|piece/INDEX/ID/N  a piece of an entry, as it is
 //!   data/NAME|checkpoint/       `state`, `agreed/INDEX`, and `oldest`: nothing before this entry is kept
 //! ```

@@ -268,10 +268,6 @@ impl Log for Etcd {
         wanted.max(1) // they are streams of one connection
     }
 
-    fn write_as_before(&self, is_needed: bool) {
-        self.payloads.switch_off(is_needed);
-    }
-
     fn stub_for(&self, host: &str, id: u128) -> Option<Vec<u8>> {
         Some(self.payloads.sent_to(self.client.url().position(host)?, id)?.stub())
     }

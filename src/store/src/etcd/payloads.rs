@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::StreamExt;
-use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use quorate_membership::payloads::{Tally, holders};
 use quorate_protocol::log::{APPENDS_MAX, LogError, Row};
@@ -25,7 +24,7 @@ use super::quorum::At;
 use super::service::{RETRY_AFTER, Request, exchange};
 use crate::payloads::{BYTES_MIN, Name};
 use crate::rpc::channel::framed_parts;
-use crate::rpc::{Refusal, encode, is_too_old};
+use crate::rpc::{Refusal, encode};
 
 /// How long a member may take to store a payload.
 const STORED_WITHIN: Duration = Duration::from_secs(1);
@@ -61,14 +60,7 @@ struct Plan {
 
 /// What a handle knows about sending payloads. Clones share it.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Sender(Arc<Shared>);
-
-#[derive(Debug, Default)]
-struct Shared {
-    state: Mutex<State>,
-    /// See [`Log::write_as_before`](quorate_protocol::log::Log::write_as_before).
-    is_off: AtomicBool,
-}
+pub(super) struct Sender(Arc<Mutex<State>>);
 
 #[derive(Debug, Default)]
 struct State {
@@ -98,11 +90,7 @@ impl Durable {
 
 impl Sender {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(super) fn switch_off(&self, is_off: bool) {
-        self.0.is_off.store(is_off, Ordering::Relaxed);
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The voters may have changed.
@@ -145,7 +133,7 @@ impl Sender {
 
     /// `None`: the entry has to go into etcd.
     pub(super) async fn send(&self, client: &Client, marker: Marker, row: &Row) -> Option<Durable> {
-        if row.entry.len() < BYTES_MIN || self.0.is_off.load(Ordering::Relaxed) {
+        if row.entry.len() < BYTES_MIN {
             return None;
         }
         let plan = self.plan(client)?;
@@ -153,7 +141,7 @@ impl Sender {
         let message = framed_parts(&[&encode(&Request::PutPayload { generation, name }), &row.entry]);
         // Tasks, because the slowest member gets its payload after the append has returned.
         let put = |holder: &Option<Arc<Holder>>| {
-            let (sender, client, holder, message) = (self.clone(), client.clone(), holder.clone(), message.clone());
+            let (client, holder, message) = (client.clone(), holder.clone(), message.clone());
             tokio::spawn(async move {
                 let Holder {
                     member,
@@ -163,9 +151,6 @@ impl Sender {
                 let _place = room.try_acquire().ok()?;
                 let stored = exchange::<()>(&client, member, message, STORED_WITHIN).await;
                 takes.store(stored.is_ok(), Ordering::Relaxed);
-                if is_too_old(&stored) {
-                    sender.forget_plan();
-                }
                 let log = |why: &Refusal| debug!(member = client.name(member), %why, "a member lacks a payload");
                 stored.inspect_err(log).ok()
             })
@@ -191,12 +176,6 @@ impl Sender {
 }
 
 async fn plan(client: &Client) -> Option<Plan> {
-    let nothing = Name::of(0, Default::default(), &[]);
-    let answers = (0..client.url().members.len()).map(|member| timeout(HEDGE_AFTER, get(client, member, nothing)));
-    // The archive of a member of release 0.2.0 would wait at the first payload until etcd has been trimmed.
-    if join_all(answers).await.iter().flatten().any(is_too_old) {
-        return None;
-    }
     let view = At(client, client.target()?).view(false).await.ok()?;
     let holder = |address| {
         let member = client.url().members.iter().position(|it| it.address == address)?;

@@ -3,21 +3,23 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::future::join_all;
 use quorate_membership::report::{HostReport, MemberReport, MemberState, Trouble};
 use quorate_membership::survey::{StoreKind, Survey};
 use quorate_membership::version::Version;
 use quorate_membership::{Host, Rank, Report, Roster};
 use quorate_protocol::log::LogError;
+use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
 use super::client::Client;
-use super::service::{Request, exchange, request};
-use super::status::{MemberStatus, Reported};
+use super::service::{Request, exchange, unreadable};
+use super::status::Reported;
 use super::url::{Member, Url};
 use super::{Etcd, health};
 use crate::rpc::channel::framed;
-use crate::rpc::{Refusal, encode, is_too_old};
+use crate::rpc::{Refusal, encode};
 
 const ANSWER_WITHIN: Duration = Duration::from_millis(1500);
 
@@ -30,28 +32,28 @@ pub enum Paths {
     Again,
 }
 
-/// The question that members of all releases answer. If a member asks, they learn `from` whom.
+/// Asks a second time after a failure: a member drops its connections when the roster changes, and accepts new ones at once.
+async fn ask<T: DeserializeOwned>(client: &Client, member: usize, request: &Request) -> Result<(T, Bytes), Refusal> {
+    let (message, until) = (framed(&encode(request)), Instant::now() + ANSWER_WITHIN);
+    let attempt = || exchange(client, member, message.clone(), until - Instant::now());
+    let first = match attempt().await {
+        Err(first) if Instant::now() < until => first,
+        answer => return answer,
+    };
+    attempt()
+        .await
+        .map_err(|second| if second == Refusal::OtherVersion { second } else { first })
+}
+
+/// If a member asks, the other one learns `from` whom.
 async fn ask_member(
     client: &Client,
     member: usize,
     machine: &str,
     from: Option<(SocketAddr, Rank)>,
-) -> Result<MemberReport, Refusal> {
+) -> Result<Reported, Refusal> {
     let machine = machine.to_owned();
-    let asked = Request::Report {
-        machine: machine.clone(),
-        from,
-    };
-    let reported = match request::<Reported>(client, member, &asked, ANSWER_WITHIN).await {
-        answer if is_too_old(&answer) => {
-            let asked = Request::Status { machine };
-            request::<MemberStatus>(client, member, &asked, ANSWER_WITHIN)
-                .await?
-                .into()
-        }
-        reported => reported?,
-    };
-    Ok(reported.into())
+    Ok(ask(client, member, &Request::Report { machine, from }).await?.0)
 }
 
 async fn ask_host(client: &Client, member: usize, machine: &str, paths: Paths) -> Result<HostReport, Refusal> {
@@ -59,24 +61,8 @@ async fn ask_host(client: &Client, member: usize, machine: &str, paths: Paths) -
         machine: machine.to_owned(),
         tries_paths: paths == Paths::Again,
     };
-    let (asked, until) = (framed(&encode(&asked)), Instant::now() + ANSWER_WITHIN);
-    let ask = || exchange::<()>(client, member, asked.clone(), until - Instant::now());
-    // A member drops its connections when the roster changes, and accepts new ones at once.
-    let answer = match ask().await {
-        Err(first) if Instant::now() < until => ask().await.map_err(|_| first),
-        answer => answer,
-    };
-    let whole = match answer {
-        answer if is_too_old(&answer) => None,
-        answer => serde_json::from_slice(&answer?.1).ok(),
-    };
-    let report = match whole {
-        Some(report) => report,
-        None => HostReport {
-            member: Some(ask_member(client, member, machine, None).await?),
-            ..HostReport::default()
-        },
-    };
+    let ((), json) = ask(client, member, &asked).await?;
+    let report = serde_json::from_slice(&json).map_err(unreadable)?;
     Ok(HostReport {
         host: client.name(member).to_owned(),
         ..report
@@ -88,7 +74,7 @@ async fn ask_all(client: &Client, machine: &str, paths: Paths) -> Vec<HostReport
     let hosts = client.url().hosts();
     let answers = join_all((0..hosts.len()).map(|member| ask_host(client, member, machine, paths))).await;
     let members = || answers.iter().flatten().flat_map(|report| &report.member);
-    let roster = newest_roster(members()).unwrap_or_default();
+    let roster = newest_roster(members().map(|it| (it.state, it.rank, &it.roster))).unwrap_or_default();
     let voters = Survey::of(
         StoreKind::BuiltIn,
         answers.iter().flatten().cloned().collect(),
@@ -146,8 +132,8 @@ pub(crate) async fn ranks(client: &Client, machine: &str, from: Option<(SocketAd
         Some(Report {
             address: client.url().members[member].address,
             rank: reported.rank,
-            is_up: reported.state.is_up(),
-            version: Version::parse(&reported.version),
+            is_up: reported.status.state.is_up(),
+            version: Version::parse(&reported.status.version),
             is_recovering: reported.is_recovering,
         })
     };
@@ -163,25 +149,31 @@ pub async fn ranks_at(url: &str, machine: &str) -> Result<Vec<Report>, LogError>
     Ok(ranks(&Client::of(url)?, machine, None).await)
 }
 
-/// The names of the members that run release 0.2.0, and of those that do not answer.
+/// The names of the members that run a release before 0.5.0, and of those that do not answer.
+///
+/// Release 0.5.0 is the first that knows the request for a host's report. Each earlier one refuses that as a request of another version.
 ///
 /// # Errors
 /// The URL or the key is of no use.
 pub async fn outdated(url: &str, machine: &str) -> Result<[Vec<String>; 2], LogError> {
-    let (client, machine, from) = (Client::of(url)?, machine.to_owned(), None);
-    let asked = Request::Report { machine, from };
+    let client = Client::of(url)?;
     let members = 0..client.url().members.len();
-    let answers = join_all(members.map(|member| request::<Reported>(&client, member, &asked, ANSWER_WITHIN))).await;
-    let mut names = [Vec::new(), Vec::new()];
-    for (member, answer) in answers.iter().enumerate().filter(|(_, answer)| answer.is_err()) {
-        names[usize::from(!is_too_old(answer))].push(client.name(member).to_owned());
+    let answers = join_all(members.map(|member| ask_host(&client, member, machine, Paths::Usual))).await;
+    let (mut outdated, mut silent) = (Vec::new(), Vec::new());
+    for (member, answer) in client.url().members.iter().zip(answers) {
+        match answer {
+            Ok(_) => {}
+            Err(Refusal::OtherVersion) => outdated.push(member.name.clone()),
+            Err(_) => silent.push(member.name.clone()),
+        }
     }
-    Ok(names)
+    Ok([outdated, silent])
 }
 
-fn newest_roster<'a>(members: impl Iterator<Item = &'a MemberReport>) -> Option<Roster> {
-    let working = members.filter(|member| member.state.is_up());
-    Some(working.max_by_key(|it| (it.rank, it.roster.entry))?.roster.clone())
+fn newest_roster<'a>(members: impl Iterator<Item = (MemberState, Rank, &'a Roster)>) -> Option<Roster> {
+    let working = members.filter(|(state, ..)| state.is_up());
+    let (.., newest) = working.max_by_key(|(_, rank, roster)| (*rank, roster.entry))?;
+    Some(newest.clone())
 }
 
 /// The roster that the members at `url` follow; `None`: none of them has a quorum.
@@ -191,7 +183,8 @@ fn newest_roster<'a>(members: impl Iterator<Item = &'a MemberReport>) -> Option<
 pub async fn roster(url: &Url, machine: &str) -> Result<Option<Roster>, LogError> {
     let client = Client::new(url.clone(), None)?;
     let answers = join_all((0..url.members.len()).map(|member| ask_member(&client, member, machine, None))).await;
-    Ok(newest_roster(answers.iter().flatten()))
+    let members = answers.iter().flatten();
+    Ok(newest_roster(members.map(|it| (it.status.state, it.rank, &it.roster))))
 }
 
 /// The `url` of a `witness` with the members that it knows now. No change of the nodes rewrites its file.
@@ -200,7 +193,7 @@ pub async fn roster(url: &Url, machine: &str) -> Result<Option<Roster>, LogError
 /// The key is of no use.
 pub async fn present_url(witness: &str, mut url: Url, machine: &str) -> Result<Url, LogError> {
     if let Some(own) = url.position(witness)
-        && let Ok(MemberReport { roster, .. }) = ask_member(&Client::of(&url.to_string())?, own, machine, None).await
+        && let Ok(Reported { roster, .. }) = ask_member(&Client::of(&url.to_string())?, own, machine, None).await
         && roster.members.contains(&url.hosts()[own])
     {
         url.members = Vec::from_iter(
@@ -211,4 +204,57 @@ pub async fn present_url(witness: &str, mut url: Url, machine: &str) -> Result<U
         );
     }
     Ok(url)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::Ipv4Addr;
+    use std::path::Path;
+    use std::sync::Arc;
+
+    use tokio::net::TcpListener;
+    use tokio::sync::Semaphore;
+    use tokio_rustls::TlsAcceptor;
+
+    use super::*;
+    use crate::etcd::service::METHOD;
+    use crate::etcd::url::PORT_STEP;
+    use crate::rpc::serving::{HANDSHAKES_MAX, answer, serve};
+    use crate::rpc::tls::Identity;
+
+    /// Serves as a member that knows so many `requests`, and returns the member's address. `None`: it drops each connection.
+    async fn member(ip: Ipv4Addr, key_file: &Path, requests: Option<u32>) -> SocketAddr {
+        let listener = TcpListener::bind((ip, 0)).await.unwrap();
+        let port = listener.local_addr().unwrap().port() - 2 * PORT_STEP;
+        let acceptor = TlsAcceptor::from(Identity::new(key_file, Some(ip.into())).unwrap().server().unwrap());
+        let handshakes = Arc::new(Semaphore::new(HANDSHAKES_MAX));
+        tokio::spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                let Some(requests) = requests else { continue };
+                let reply = move |number: u32, _| {
+                    std::future::ready(match number < requests {
+                        true => Ok([answer(()), b"{}".to_vec()].concat()),
+                        false => Err(Refusal::OtherVersion),
+                    })
+                };
+                let permit = Arc::clone(&handshakes).acquire_owned().await.unwrap();
+                tokio::spawn(serve((stream, permit), acceptor.clone(), METHOD, reply));
+            }
+        });
+        (ip, port).into()
+    }
+
+    #[tokio::test]
+    async fn a_member_of_release_0_4_is_outdated_and_one_of_release_0_5_is_not() {
+        let directory = tempfile::tempdir().unwrap();
+        let key_file = directory.path().join("store.key");
+        std::fs::write(&key_file, "5a".repeat(32)).unwrap();
+        let mut members = Vec::new();
+        for (host, name, requests) in [(2, "v0-4", Some(12)), (3, "v0-5", Some(14)), (4, "silent", None)] {
+            let address = member([127, 0, 0, host].into(), &key_file, requests).await;
+            members.push(format!("{name}={address}"));
+        }
+        let url = format!("etcd://{}?key_file={}", members.join(","), key_file.display());
+        assert_eq!(outdated(&url, "door").await.unwrap(), [["v0-4"], ["silent"]]);
+    }
 }

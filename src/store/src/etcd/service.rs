@@ -29,34 +29,45 @@ pub(super) const HOLDING_WITHIN: Duration = Duration::from_millis(1500);
 /// Between two rounds of questions to all archives.
 pub(super) const RETRY_AFTER: Duration = Duration::from_millis(100);
 
+/// Holds the number of a request that nobody may send, because postcard numbers variants by their position.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Reserved {}
+
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Request {
-    /// Returns a `MemberStatus`.
-    Status { machine: String },
+    Number0(Reserved),
     /// Returns a `Piece` of one of the guest's files, of which the client `has` this hash.
-    File { name: String, number: u64, has: [u8; 32] },
+    File {
+        name: String,
+        number: u64,
+        has: [u8; 32],
+    },
     /// For the archive.
     Archive {
         machine: String,
         marker: Marker,
         ask: Box<Ask>,
     },
-    /// Returns a `Reported`. Release 0.2.0 refuses it with [`OTHER_VERSION`](crate::rpc::OTHER_VERSION).
+    /// Returns a `Reported`.
     Report {
         machine: String,
         /// The member that asks.
         from: Option<(SocketAddr, Rank)>,
     },
     /// Its bytes follow the request. Returns when they are on the disk of a member of this `generation`.
-    PutPayload { generation: u64, name: Name },
-    /// Its bytes follow the answer. Release 0.2.0 refuses both with [`OTHER_VERSION`](crate::rpc::OTHER_VERSION).
+    PutPayload {
+        generation: u64,
+        name: Name,
+    },
+    /// Its bytes follow the answer.
     GetPayload(Name),
-    /// The member and its etcd stand still for the [`OUTAGE`](quorate_protocol::drill::OUTAGE) of a drill. Release 0.2.0 refuses it.
+    /// The member and its etcd stand still for the [`OUTAGE`](quorate_protocol::drill::OUTAGE) of a drill.
     Pause,
-    /// Returns the confirmed [`Hashes`](crate::checked::Hashes) of one of the guest's files. Release 0.3.0 refuses it.
-    Hashes { name: String },
-    /// Only release 0.4.0 asks this, and goes on with [`Request::Report`] when it is refused. Release 0.3.0 refuses what follows.
-    WholeReport { machine: String },
+    /// Returns the confirmed [`Hashes`](crate::checked::Hashes) of one of the guest's files.
+    Hashes {
+        name: String,
+    },
+    Number8(Reserved),
     /// See [`Watch::next`](crate::watch::Watch::next). A node's `NodeReport` follows the request, in JSON.
     Health {
         node: Option<quorate_membership::health::NodeVitals>,
@@ -66,11 +77,17 @@ pub(crate) enum Request {
     Datagrams(quorate_membership::health::HostId),
     /// See [`relay`](crate::rpc::relay::relay).
     Recorder,
-    /// A `HostReport` follows the answer, in JSON. Release 0.4.0 refuses this and what follows.
-    HostReport { machine: String, tries_paths: bool },
+    /// A `HostReport` follows the answer, in JSON. Releases before 0.5.0 refuse this: see [`outdated`](super::reports::outdated).
+    HostReport {
+        machine: String,
+        tries_paths: bool,
+    },
     /// Returns a [`Page`](super::remains::Page) of the rows that the member's disk has from this entry on, also of those that
     /// are not committed.
-    Remains { machine: String, from: Index },
+    Remains {
+        machine: String,
+        from: Index,
+    },
 }
 
 /// Unless said otherwise, each returns what the method of [`Store`](crate::Store) with its name does.
@@ -114,7 +131,7 @@ pub(crate) enum Ask {
     PutReadable(Index, Readable),
     /// Returns whether the checkpoint is whole here.
     Finish(Index),
-    /// Returns a `Keeps`; only if it `waits`, for a second at most, can that be `Coming`. Release 0.2.0 refuses this and what follows.
+    /// Returns a `Keeps`; only if it `waits`, for a second at most, can that be `Coming`.
     Keeps {
         of: Named,
         waits: bool,
@@ -123,7 +140,7 @@ pub(crate) enum Ask {
     ContentsAt(Index, Vec<Place>),
     /// Returns the indexes of the checkpoints that it can send.
     Checkpoints,
-    /// For a witness. Returns when its backlog has etcd's rows before this one. Release 0.3.0 refuses this and what follows.
+    /// For a witness. Returns when its backlog has etcd's rows before this one.
     Keep(Index),
     /// For a witness. Returns the range of entries in its backlog.
     Backlog,
@@ -197,9 +214,12 @@ pub(super) async fn exchange<T: DeserializeOwned>(
     let answer = timeout(time_limit, client.service(member).call(METHOD, message)).await;
     let answer = answer.map_err(|_| Refusal::Failed("no answer".to_owned()))?;
     let answer = answer.map_err(|error| Refusal::Failed(error.what))?;
-    let unreadable = |error| Refusal::Failed(format!("its answer cannot be read: {error}"));
     let (value, rest) = postcard::take_from_bytes::<Result<T, Refusal>>(&answer).map_err(unreadable)?;
     Ok((value?, answer.slice_ref(rest)))
+}
+
+pub(super) fn unreadable(error: impl std::fmt::Display) -> Refusal {
+    Refusal::Failed(format!("its answer cannot be read: {error}"))
 }
 
 impl Etcd {

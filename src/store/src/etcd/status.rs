@@ -1,18 +1,14 @@
-//! The members' status as the releases have it: for outside code, for `store_members` in JSON, and for members of earlier releases.
-//! All of it is derived from the hosts' [reports](quorate_membership::report).
+//! A member's status: a view of its [report](quorate_membership::report) for `store_members` in JSON, and for the other members.
 
-use quorate_membership::report::{HostReport, Listener, MemberReport, NodeReport, NodeState, Path, Trouble};
+use quorate_membership::report::{HostReport, MemberReport};
 use quorate_membership::survey::{StoreKind, Survey};
 use quorate_membership::{Rank, Roster};
 use quorate_protocol::log::LogError;
 use serde::{Deserialize, Serialize};
 
-use super::Etcd;
-use crate::Finding;
-
 pub use quorate_membership::report::MemberState;
 
-/// One member of the built-in store.
+/// One member of the built-in store. Members send each other these fields in this order.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberStatus {
     /// Its name.
@@ -73,24 +69,30 @@ impl MemberStatus {
         )
     }
 
-    /// The report of a host of which only this is known.
+    /// A report that has only the member's vote.
     #[must_use]
     pub fn to_report(&self) -> HostReport {
         HostReport {
             host: self.member.clone(),
-            member: Some(Reported::from(self.clone()).into()),
+            member: Some(MemberReport {
+                state: self.state,
+                is_witness: self.is_witness,
+                rank: Rank::new(self.generation, 0),
+                voters: self.voters.clone(),
+                ..MemberReport::default()
+            }),
             node: None,
         }
     }
 }
 
-/// What a member tells another one's controller, in the form of release 0.3.0.
+/// What a member tells another one's controller.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Reported {
-    status: MemberStatus,
-    rank: Rank,
-    is_recovering: bool,
-    roster: Roster,
+    pub status: MemberStatus,
+    pub rank: Rank,
+    pub is_recovering: bool,
+    pub roster: Roster,
 }
 
 impl Reported {
@@ -104,51 +106,6 @@ impl Reported {
     }
 }
 
-impl From<MemberStatus> for Reported {
-    fn from(status: MemberStatus) -> Reported {
-        Reported {
-            rank: Rank::new(status.generation, 0),
-            status,
-            is_recovering: false,
-            roster: Roster::default(),
-        }
-    }
-}
-
-impl From<Reported> for MemberReport {
-    fn from(reported: Reported) -> MemberReport {
-        let status = reported.status;
-        // The releases name a trouble only in words.
-        let is_named = |trouble: &Trouble| status.fault.iter().any(|fault| fault.starts_with(&trouble.to_string()));
-        MemberReport {
-            trouble: [
-                Trouble::Moved,
-                Trouble::Queued,
-                Trouble::ArchiveFails,
-                Trouble::LacksRoom,
-            ]
-            .into_iter()
-            .find(is_named),
-            state: status.state,
-            is_witness: status.is_witness,
-            rank: reported.rank,
-            is_recovering: reported.is_recovering,
-            roster: reported.roster,
-            voters: status.voters,
-            version: status.version,
-            database_bytes: status.database_bytes,
-            memory_bytes: status.memory_bytes,
-            election_ms: status.election_ms,
-            archived: status.archived,
-            logged: 0,
-            checkpoint: status.checkpoint,
-            fetching: status.fetching,
-            fault: status.fault,
-            paths: None,
-        }
-    }
-}
-
 /// What the members of the store at `url` say. This needs no quorum.
 ///
 /// # Errors
@@ -157,107 +114,9 @@ pub async fn members(url: &str, machine: &str) -> Result<Vec<MemberStatus>, LogE
     Ok(MemberStatus::all_of(&super::reports::of_members(url, machine).await?))
 }
 
-impl Etcd {
-    /// See [`members`].
-    pub async fn members(&self) -> Vec<MemberStatus> {
-        MemberStatus::all_of(&Survey::of(StoreKind::BuiltIn, self.reports().await, Vec::new()))
-    }
-}
-
-/// A status has neither paths nor nodes, so the functions below judge the `members` as if those were sound.
-fn survey(members: &[MemberStatus]) -> Survey {
-    let paths = members.iter().flat_map(|other| {
-        Listener::ALL.map(|listener| Path {
-            to: other.member.clone(),
-            listener,
-            port: 0,
-            obstacle: None,
-        })
-    });
-    let with_node = members.iter().filter(|member| !member.is_witness);
-    let node = NodeReport {
-        states: with_node.map(|it| (it.member.clone(), NodeState::Ready)).collect(),
-        ..NodeReport::default()
-    };
-    let report = |status: &MemberStatus| {
-        let mut report = status.to_report();
-        report
-            .member
-            .iter_mut()
-            .for_each(|member| member.paths = Some(paths.clone().collect()));
-        report.node = (!status.is_witness).then(|| node.clone());
-        report
-    };
-    Survey::of(StoreKind::BuiltIn, members.iter().map(report).collect(), Vec::new())
-}
-
 /// How many more members may fail before the guest pauses; negative if the store has no quorum.
 #[must_use]
 pub fn spare(members: &[MemberStatus]) -> i64 {
-    survey(members).spare_votes()
-}
-
-/// What the store withstands now, in a sentence. It judges neither the nodes nor the paths between the hosts.
-#[must_use]
-pub fn protection(members: &[MemberStatus]) -> String {
-    survey(members).tolerance.summary
-}
-
-/// The lines of `quorate check` about the store of `machine`, as far as the status of its `members` tells.
-#[must_use]
-pub fn findings(members: &[MemberStatus], machine: &str) -> Vec<Finding> {
-    super::findings::of_survey(&survey(members), machine)
-}
-
-#[cfg(test)]
-mod tests {
-    use quorate_membership::Reason;
-
-    use super::MemberState::{Follower, Leader, NoQuorum, NotJoined, Unreachable};
-    use super::*;
-    use crate::Verdict;
-
-    #[test]
-    fn a_member_that_waits_for_its_turn_to_join_is_no_fault() {
-        for (reason, verdict) in [(Reason::Queued, Verdict::Look), (Reason::Outranked, Verdict::Wrong)] {
-            let member = MemberStatus {
-                state: NoQuorum,
-                fault: Some(reason.to_string()),
-                ..MemberStatus::default()
-            };
-            assert_eq!(findings(&[member], "door")[1].verdict, verdict);
-        }
-    }
-
-    #[test]
-    fn a_small_database_is_not_shown_as_empty() {
-        let member = MemberStatus {
-            state: Leader,
-            database_bytes: 20 << 10,
-            ..MemberStatus::default()
-        };
-        let found = findings(&[member], "door").remove(1).found;
-        assert!(found.ends_with(", 1 MiB"), "{found}");
-    }
-
-    #[test]
-    fn protection_follows_from_the_voters_that_are_up() {
-        for (states, voters, said, verdict) in [
-            ([Leader, NotJoined, NotJoined], 1, "only on host a", Verdict::Look),
-            ([Leader, Follower, NotJoined], 2, "if either host fails", Verdict::Look),
-            ([Leader, Follower, Follower], 3, "any one host", Verdict::Good),
-            ([Leader, Follower, Unreachable], 3, "one more host", Verdict::Look),
-            ([Follower, Unreachable, Unreachable], 3, "one more host", Verdict::Look),
-            ([NoQuorum, Unreachable, Unreachable], 3, "no quorum", Verdict::Wrong),
-        ] {
-            let member = |at: usize| MemberStatus {
-                member: ["a", "b", "c"][at].to_owned(),
-                state: states[at],
-                voters: ["a", "b", "c"].map(String::from)[..voters].to_vec(),
-                ..MemberStatus::default()
-            };
-            let whole = findings(&[0, 1, 2].map(member), "door").remove(0);
-            assert!(whole.found.contains(said) && whole.verdict == verdict, "{whole:?}");
-        }
-    }
+    let reports = members.iter().map(MemberStatus::to_report).collect();
+    Survey::of(StoreKind::BuiltIn, reports, Vec::new()).spare_votes()
 }

@@ -102,14 +102,14 @@ fn read(directory: &Path) -> Option<(String, u64)> {
     Some((fingerprint.to_owned(), generation.parse().ok()?))
 }
 
-/// `member.json`. Release 0.2.0 knows only the file `member`, so the record counts only while that has one of these `generations`.
+/// `member.json`. Release 0.2.0 wrote only the file `member`, so the record counts only while that has one of these `generations`.
 #[derive(PartialEq, Serialize, Deserialize)]
 struct Kept {
     generations: [u64; 2],
     record: Record,
     /// A damaged rank would make all other members give their store up.
     checksum: String,
-    /// It shows when the one in `member` is damaged. Release 0.3.0 ignores it.
+    /// It shows when the one in `member` is damaged. Release 0.3.0 wrote none.
     #[serde(default)]
     fingerprint: String,
 }

@@ -43,7 +43,7 @@ pub(super) async fn run(watch: Watch, board: Board, (client, me): (Client, usize
             };
             let campaigns = watch.with(|monitor, now| {
                 monitor.note_raft(Some(raft).filter(|raft| raft.voters > 0 && !status.is_learner), now);
-                // A candidate must know who votes, and older versions do not check that here.
+                // A candidate must know who votes, and older versions of etcd do not check that here.
                 status.has_applied_all && monitor.campaigns(now)
             });
             if campaigns {

@@ -23,7 +23,6 @@ use crate::etcd::reading::Extent;
 use crate::etcd::service::Holding;
 use crate::heartbeats::{Heartbeats, Seen};
 use crate::payloads::Name;
-use crate::rpc::is_too_old;
 use crate::{AGREED, Removal};
 
 /// A commit writes some 40 KB beside its rows, so it waits for this many bytes of them, within these limits. etcd has them meanwhile.
@@ -261,7 +260,7 @@ impl ArchivedMachine {
             }
             let keeps = self.store.keeps(source, self.marker, named, false).await;
             is_hollow |= keeps == Ok(Keeps::InCopy);
-            if keeps == Ok(Keeps::InTables) || is_too_old(&keeps) {
+            if keeps == Ok(Keeps::InTables) {
                 self.fill(base).await?;
                 let fetched = Fetch {
                     archived,

@@ -51,7 +51,7 @@ pub(super) async fn serve(watch: Watch, (client, me): (Client, usize)) {
     join_all(others.map(|other| fetch_datagrams(&watch, &client, [me, other]))).await;
 }
 
-/// A firewall that was set up for release 0.3.0 may pass only TCP.
+/// A firewall may pass only TCP.
 async fn fetch_datagrams(watch: &Watch, client: &Client, [me, other]: [usize; 2]) {
     let asked = Request::Datagrams(host_id(client.name(me)));
     loop {

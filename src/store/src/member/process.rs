@@ -24,7 +24,7 @@ use crate::etcd::quorum::raft_url;
 const PROGRAM: &str = "QUORATE_ETCD";
 /// It outlasts an SD card's pauses, and a failover does not wait for it: see `election`.
 pub(super) const ELECTION_MS: u64 = 2000;
-/// A member of release 0.3.0 has a timeout of 150 ms. etcd needs five heartbeats in its own.
+/// etcd needs five heartbeats in its election timeout.
 const HEARTBEAT_MS: u64 = 100;
 /// etcd would wait for its clients' watches to end.
 const STOP_WITHIN: Duration = Duration::from_millis(300);

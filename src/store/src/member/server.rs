@@ -24,12 +24,12 @@ use super::remains::Remains;
 use super::{Board, MemberError, Settings, TIMEOUT, archive_file, election, health, scrub};
 use crate::etcd::client::Client;
 use crate::etcd::service::{Ask, METHOD, Request};
-use crate::etcd::status::{MemberStatus, Reported};
+use crate::etcd::status::Reported;
 use crate::etcd::{Etcd, files};
+use crate::rpc::Refusal;
 use crate::rpc::relay::relay;
 use crate::rpc::serving::{HANDSHAKES_MAX, Worker, answer, serve};
 use crate::rpc::tls::Identity;
-use crate::rpc::{OTHER_VERSION, Refusal};
 use crate::watch::Watch;
 
 /// After a failure to accept, which usually means that no more files can be opened.
@@ -246,12 +246,10 @@ impl Service {
         let failed = |error: tokio::task::JoinError| Refusal::Failed(error.to_string());
         let name = self.client.name(self.me);
         match (request, &self.archive) {
-            (Request::Status { machine }, _) => Ok(answer(MemberStatus::of(name, self.member_report(&machine)))),
             (Request::Report { machine, from }, _) => {
                 self.board.note_caller(from);
                 Ok(answer(Reported::of(name, self.member_report(&machine))))
             }
-            (Request::WholeReport { .. }, _) => Err(Refusal::Failed(OTHER_VERSION.to_owned())),
             (Request::HostReport { machine, tries_paths }, _) => {
                 tries_paths.then(|| self.paths.try_again());
                 let json = serde_json::to_vec(&self.host_report(&machine)).expect("a report is plain data");
@@ -267,7 +265,6 @@ impl Service {
             (Request::PutPayload { name, .. }, _) => self.payloads.put(name, rest).await.map(answer),
             (Request::GetPayload(name), _) => Ok([answer(()), self.payloads.get(name).await?].concat()),
             (Request::Health { node, known }, _) => {
-                // A node of release 0.4.0 sends none.
                 if node.is_some() {
                     self.board.get().node = serde_json::from_slice(&rest).ok().map(|it| (Instant::now(), it));
                 }

@@ -17,7 +17,6 @@ use crate::etcd::log::remove_before;
 use crate::etcd::proto::{EtcdStatus, Message, Txn};
 use crate::etcd::service::{Ask, Holding};
 use crate::etcd::{Etcd, archives, hand_over, is_enough, machines};
-use crate::rpc::is_too_old;
 
 /// The newest rows stay in etcd: appends build on them.
 const ROWS_KEPT: u64 = 2 * APPENDS_MAX as u64;
@@ -141,13 +140,13 @@ fn archived(holdings: &[Option<Holding>]) -> Index {
     have.map_or(Index(0), |have| lasts[have - 1].next())
 }
 
-/// Whether each voter without an archive has put the rows before `end` into its backlog, or never will.
+/// Whether each voter without an archive has put the rows before `end` into its backlog.
 async fn hand_to_witnesses(member: &Member, store: &Etcd, archives: &[usize], (marker, end): (Marker, Index)) -> bool {
     let voters = member.board.get().report.voters.clone();
     let voters = voters.iter().filter_map(|name| member.client.url().position(name));
     let ask = |at| store.ask::<()>(at, marker, Ask::Keep(end));
     let answers = join_all(voters.filter(|at| !archives.contains(at)).map(ask)).await;
-    answers.iter().all(|answer| answer.is_ok() || is_too_old(answer))
+    answers.iter().all(Result::is_ok)
 }
 
 async fn trim(store: &Etcd, marker: Marker, floor: Index) -> Result<(), LogError> {

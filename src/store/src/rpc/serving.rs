@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 
 use super::channel::{CONNECTION_WINDOW, Messages, STREAM_WINDOW, framed, tune};
-use super::{OTHER_VERSION, Refusal, encode};
+use super::{Refusal, encode};
 
 /// Connections whose handshake is under way, and how long that may take. Strangers get no further.
 pub(crate) const HANDSHAKES_MAX: usize = 256;
@@ -83,7 +83,7 @@ where
             let message = Messages::new(request.into_body()).next().await.ok()?;
             let answer = match postcard::take_from_bytes(&message) {
                 Ok((request, rest)) if is_known => answer(request, message.slice_ref(rest)).await,
-                _ => Err(Refusal::Failed(OTHER_VERSION.to_owned())),
+                _ => Err(Refusal::OtherVersion),
             };
             let answer = answer.unwrap_or_else(|refusal| encode(&Err::<(), _>(refusal)));
             let mut body = respond.send_response(http::Response::new(()), false).ok()?;

@@ -241,7 +241,7 @@ async fn what_an_operator_must_do_is_said() {
     says(opened(&url).await, LogError::Machine, "no machine \"m\"");
     says(
         opened(&url.replace("/postgres?", "/nowhere?")).await,
-        LogError::Refused,
+        LogError::NoDatabase,
         "Create the database",
     );
     says(
@@ -258,7 +258,7 @@ async fn what_an_operator_must_do_is_said() {
     postgres
         .psql("INSERT INTO quorate_schema (version) VALUES (99)")
         .unwrap();
-    says(opened(&url).await, LogError::Schema, "version 99");
+    says(opened(&url).await, LogError::OtherTables, "version 99");
 }
 
 /// `quorate db check` names what can lose entries or keep a node from working, and what helps.

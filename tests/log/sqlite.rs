@@ -63,7 +63,7 @@ async fn a_wrong_file_is_explained() {
     database
         .execute("INSERT INTO quorate_schema (version) VALUES (99)", [])
         .unwrap();
-    assert!(matches!(opened(&url).await, LogError::Schema(text) if text.contains("version 99")));
+    assert!(matches!(opened(&url).await, LogError::OtherTables(text) if text.contains("version 99")));
     database.execute_batch("DELETE FROM quorate_schema").unwrap();
     assert!(matches!(opened(&url).await, LogError::Schema(text) if text.contains("quorate db migrate")));
 }

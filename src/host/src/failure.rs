@@ -153,7 +153,7 @@ impl From<LogError> for Failure {
                 Exit::Database,
                 "with the built-in store, run `quorate check`; otherwise check that the database is running and reachable from this host",
             ),
-            LogError::Schema(_) => (
+            LogError::Schema(_) | LogError::OtherTables(_) => (
                 Exit::Config,
                 "run `quorate db migrate` with the program's newest version; add `--store URL` for another store than that of the settings",
             ),
@@ -165,7 +165,7 @@ impl From<LogError> for Failure {
                 Exit::Config,
                 "check the machine's name; the first `quorate run` creates a new machine",
             ),
-            LogError::Refused(_) => (Exit::Database, "correct the cause named above"),
+            LogError::Refused(_) | LogError::NoDatabase(_) => (Exit::Database, "correct the cause named above"),
             LogError::Damaged { .. } => (Exit::Data, "run `quorate log verify` to find the first damaged entry"),
         };
         Failure::new(exit, error.to_string(), fix)

@@ -82,9 +82,15 @@ pub enum LogError {
     /// The database holds no machine of that name.
     #[error("{0}")]
     Machine(String),
-    /// The schema is missing or of another version, or the machine has no genesis entry.
+    /// The server has no database of that name.
+    #[error("the database refused the request: {0}")]
+    NoDatabase(String),
+    /// The schema is missing, or the machine has no genesis entry.
     #[error("{0}")]
     Schema(String),
+    /// The tables are of another version, and may well hold the machine.
+    #[error("{0}")]
+    OtherTables(String),
     /// The database refused for good (permission, syntax): an operator must act.
     #[error("the database refused the request: {0}")]
     Refused(String),
@@ -110,12 +116,10 @@ impl LogError {
     /// Whether the server answers, but has no such database, no tables, no such machine or an empty log.
     #[must_use]
     pub fn is_missing(&self) -> bool {
-        match self {
-            LogError::Machine(_) => true,
-            LogError::Schema(what) => !what.contains("tables of version"),
-            LogError::Refused(what) => what.contains("SQLSTATE 3D000"),
-            _ => false,
-        }
+        matches!(
+            self,
+            LogError::NoDatabase(_) | LogError::Schema(_) | LogError::Machine(_)
+        )
     }
 }
 

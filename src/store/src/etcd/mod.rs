@@ -163,7 +163,7 @@ impl Etcd {
         let gone = || LogError::Machine(format!("the store has no machine {:?}", self.machine));
         match decode::<Marker>(&outcome.one().ok_or_else(gone)?)? {
             marker if marker.format == FORMAT => Ok((marker, outcome)),
-            Marker { format, .. } => Err(LogError::Schema(format!(
+            Marker { format, .. } => Err(LogError::OtherTables(format!(
                 "the store has tables of version {format}, and this program reads only version {FORMAT}: upgrade quorate"
             ))),
         }

@@ -1,8 +1,8 @@
 //! A member's files.
 
 use std::fs::{self, DirBuilder, File};
-use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use quorate_host::durable;
@@ -55,15 +55,9 @@ pub fn found_file(state_dir: &Path, machine: &str) -> PathBuf {
 /// # Errors
 /// The file cannot be written.
 pub fn order_recovery(state_dir: &Path, machine: &str) -> io::Result<()> {
-    let file = found_file(state_dir, machine);
-    let new = file.with_added_extension("new");
-    absent(fs::remove_file(&new))?;
-    // Not through a link: the directory is the service's.
-    let mut to = File::options().write(true).create_new(true).mode(0o644).open(&new)?;
-    to.set_permissions(PermissionsExt::from_mode(0o644))?;
-    to.write_all(RECOVER.as_bytes())?;
-    to.sync_all()?;
-    fs::rename(new, file)
+    // The command runs as root, and the member does not.
+    let readable = |new: &File| new.set_permissions(PermissionsExt::from_mode(0o644));
+    durable::replace(&found_file(state_dir, machine), RECOVER.as_bytes(), readable)
 }
 
 /// The directory of a member that has served another store than `present`, or any store if there is none now.
@@ -309,5 +303,25 @@ fn absent(removed: io::Result<()>) -> io::Result<()> {
     match removed {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         removed => removed,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_order_to_recover_is_readable_and_is_not_written_through_a_link() {
+        let state_dir = tempfile::tempdir().unwrap();
+        let (order, other) = (found_file(state_dir.path(), "door"), state_dir.path().join("other"));
+        fs::write(&other, "kept").unwrap();
+        std::os::unix::fs::symlink(&other, &order).unwrap();
+        order_recovery(state_dir.path(), "door").unwrap();
+        assert_eq!(
+            [&order, &other].map(|it| fs::read_to_string(it).unwrap()),
+            [RECOVER, "kept"]
+        );
+        assert_eq!(order.metadata().unwrap().permissions().mode() & 0o777, 0o644);
+        assert_eq!(fs::read_dir(state_dir.path()).unwrap().count(), 2);
     }
 }

@@ -109,7 +109,7 @@ fn by_code(code: &str, text: &str) -> Fault {
                 licence::REMEDY
             ))
         }
-        "3D000" => refused("Create the database first"),
+        "3D000" => Fault::Final(LogError::NoDatabase(format!("{said}. Create the database first"))),
         "42501" => refused(
             "GRANT the user SELECT, INSERT, UPDATE, DELETE on quorate's tables; to migrate, CREATE and USAGE on the schema",
         ),
@@ -151,12 +151,13 @@ mod test {
         ] {
             assert!(matches!(is(code), Fault::Reconnect(_)), "{code}");
         }
-        for code in ["28P01", "28000", "42501", "42601", "3D000", "22003"] {
+        for code in ["28P01", "28000", "42501", "42601", "22003"] {
             assert!(matches!(is(code), Fault::Final(LogError::Refused(_))), "{code}");
         }
         for code in ["26000", "42P05"] {
             assert_eq!(is(code), pooled(), "{code}");
         }
+        assert!(matches!(is("3D000"), Fault::Final(error @ LogError::NoDatabase(_)) if error.is_missing()));
         assert!(matches!(is("XXC02"), Fault::Again(text) if text.contains("enterprise.license")));
         assert!(matches!(is("42P01"), Fault::Final(LogError::Schema(text)) if text.contains("quorate db migrate")));
     }

@@ -241,7 +241,7 @@ impl Database {
         let found = self.ask(TABLES).await.and_then(|rows| judge(&rows));
         found.unwrap_or_else(|error| {
             let remedy = match error {
-                LogError::Refused(_) => "correct the cause in the column FOUND",
+                LogError::Refused(_) | LogError::NoDatabase(_) => "correct the cause in the column FOUND",
                 _ => "quorate db migrate",
             };
             Finding::new("tables", error.to_string(), Verdict::Wrong, remedy)

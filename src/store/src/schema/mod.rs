@@ -94,10 +94,10 @@ pub(super) fn usable(version: u64) -> Result<(), LogError> {
     match version {
         SCHEMA_VERSION => Ok(()),
         0 => Err(missing("has no tables yet")),
-        older if older < SCHEMA_VERSION => Err(missing(&format!(
-            "has tables of version {older}, but this program needs version {SCHEMA_VERSION}"
+        older if older < SCHEMA_VERSION => Err(LogError::OtherTables(format!(
+            "the database has tables of version {older}, but this program needs version {SCHEMA_VERSION}: run `quorate db migrate`"
         ))),
-        newer => Err(LogError::Schema(format!(
+        newer => Err(LogError::OtherTables(format!(
             "the database has tables of version {newer}, but this program is too old: it supports only version {SCHEMA_VERSION}"
         ))),
     }
@@ -133,4 +133,17 @@ pub(super) fn nobody_runs_it(running: &[String]) -> Result<(), LogError> {
 /// What is wrong with the tables, and what helps.
 pub(super) fn missing(what: &str) -> LogError {
     LogError::Schema(format!("the database {what}: run `quorate db migrate`"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_store_with_other_tables_is_not_missing() {
+        assert!(usable(0).unwrap_err().is_missing());
+        for version in [1, SCHEMA_VERSION - 1, SCHEMA_VERSION + 1] {
+            assert!(!usable(version).unwrap_err().is_missing(), "{version}");
+        }
+    }
 }

@@ -212,6 +212,23 @@ pub struct ReadableState {
     pub frames: Vec<Frame>,
 }
 
+/// Why the contents of a block cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum BlockError {
+    /// The store has the block's place, and no contents with its hash.
+    #[error("its contents are missing")]
+    Missing,
+    /// The contents cannot be decompressed.
+    #[error("{0}")]
+    Compression(io::Error),
+    /// The store's contents are not those that the place names.
+    #[error("its contents do not match its hash")]
+    OtherContents,
+    /// The same of a block in a file or in memory.
+    #[error("it does not match its hash")]
+    OtherBytes,
+}
+
 /// A checkpoint's description, as it was before it was compressed.
 pub fn description(header: &Header) -> Result<Vec<u8>, String> {
     unpack(&header.description)
@@ -232,14 +249,18 @@ pub fn unpack(packed: &[u8]) -> Result<Vec<u8>, String> {
 
 /// What a block holds, checked; `None`: zeroes.
 pub fn contents(block: &StoredBlock) -> Result<Option<[u8; BLOCK_BYTES]>, String> {
+    checked_contents(block).map_err(|error| error.to_string())
+}
+
+pub(crate) fn checked_contents(block: &StoredBlock) -> Result<Option<[u8; BLOCK_BYTES]>, BlockError> {
     if block.place.hash == [0; 32] {
         return Ok(None);
     }
-    let data = block.data.as_ref().ok_or("its contents are missing")?;
+    let data = block.data.as_ref().ok_or(BlockError::Missing)?;
     let mut contents = [0; BLOCK_BYTES];
-    let length = zstd::bulk::decompress_to_buffer(data, &mut contents).map_err(|error| error.to_string())?;
+    let length = zstd::bulk::decompress_to_buffer(data, &mut contents).map_err(BlockError::Compression)?;
     if length != BLOCK_BYTES || *blake3::hash(&contents).as_bytes() != block.place.hash {
-        return Err("its contents do not match its hash".into());
+        return Err(BlockError::OtherContents);
     }
     Ok(Some(contents))
 }

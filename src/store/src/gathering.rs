@@ -10,7 +10,7 @@ use crate::{Content, Place, StoredBlock};
 pub(crate) struct Gathering {
     pub lacking: BTreeSet<[u8; 32]>,
     pub found: Vec<Content>,
-    failure: Option<String>,
+    failure: Option<LogError>,
 }
 
 impl Gathering {
@@ -29,7 +29,7 @@ impl Gathering {
     }
 
     /// Takes a host's answer, or why there is none.
-    pub(crate) fn take(&mut self, answer: Result<Vec<Content>, String>) {
+    pub(crate) fn take(&mut self, answer: Result<Vec<Content>, LogError>) {
         match answer {
             Ok(some) => (self.found).extend(some.into_iter().filter(|it| self.lacking.remove(&it.hash))),
             Err(why) => self.failure = Some(why),
@@ -39,7 +39,7 @@ impl Gathering {
     /// Fails if some contents are lacking, and a host has not answered.
     pub(crate) fn finish(self) -> Result<Vec<Content>, LogError> {
         match self.failure {
-            Some(why) if !self.lacking.is_empty() => Err(LogError::Unavailable(why)),
+            Some(why) if !self.lacking.is_empty() => Err(why),
             _ => Ok(self.found),
         }
     }

@@ -37,6 +37,7 @@ pub mod settings;
 mod survey;
 mod tls;
 pub mod url;
+mod url_error;
 pub mod wire;
 
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -14,6 +14,7 @@ use crate::etcd::reports::{Paths, survey};
 use crate::etcd::service;
 use crate::etcd::url::Url;
 use crate::rpc::channel::{Channel, framed_parts};
+use crate::rpc::tls::IdentityError;
 use crate::rpc::{Refusal, encode};
 
 const PAUSES_WITHIN: Duration = Duration::from_secs(1);
@@ -28,7 +29,7 @@ pub struct Hosts {
 enum Way {
     Members(Client),
     /// Or why this host has no TLS.
-    Nodes(Result<Vec<Channel>, String>),
+    Nodes(Result<Vec<Channel>, IdentityError>),
 }
 
 impl Hosts {
@@ -57,7 +58,7 @@ impl Hosts {
         let (channel, method, head) = match &self.way {
             Way::Members(client) => (client.service(at), service::METHOD, encode(&service::Request::Recorder)),
             Way::Nodes(Ok(all)) => (&all[at], copies::METHOD, encode(&copies::Question::Recorder)),
-            Way::Nodes(Err(why)) => return Err(LogError::Unavailable(why.clone())),
+            Way::Nodes(Err(why)) => return Err(LogError::Unavailable(why.to_string())),
         };
         let answer = timeout(time_limit, channel.call(method, framed_parts(&[&head, request]))).await;
         let answer = answer

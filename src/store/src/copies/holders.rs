@@ -18,7 +18,7 @@ use super::{Checkpoints, lacking_hosts};
 use crate::checkpoints::Named;
 use crate::gathering::{Gathering, hashes, mend};
 use crate::rpc::channel::{CallError, Channel, framed};
-use crate::rpc::tls::Identity;
+use crate::rpc::tls::{Identity, IdentityError};
 use crate::rpc::{Refusal, encode};
 use crate::{ChangeKey, Place, StoredBlock};
 
@@ -61,15 +61,15 @@ impl Holders {
         Vec::from_iter(join_all(asked).await.into_iter().flatten())
     }
 
-    pub(crate) fn channels(&self) -> Result<Vec<Channel>, String> {
+    pub(crate) fn channels(&self) -> Result<Vec<Channel>, IdentityError> {
         let tls = self.identity(false)?.client()?;
         Ok(self.nodes.iter().map(|it| Channel::new(it.address, &tls)).collect())
     }
 
-    pub(super) fn identity(&self, is_server: bool) -> Result<Identity, String> {
+    pub(super) fn identity(&self, is_server: bool) -> Result<Identity, IdentityError> {
         let address = self.nodes.first().filter(|_| is_server).map(|own| own.address.ip());
-        Identity::of_keys(&self.keys.clone()?, address)
-            .map_err(|why| format!("blocks cross the network with TLS, and {why}"))
+        Identity::of_keys(&self.keys.clone().map_err(IdentityError::NodeKeys)?, address)
+            .map_err(|why| IdentityError::ForCopies(why.into()))
     }
 }
 
@@ -77,7 +77,7 @@ impl Holders {
 #[derive(Debug)]
 pub(crate) struct Reach {
     holders: Holders,
-    channels: OnceLock<Result<Vec<Channel>, String>>,
+    channels: OnceLock<Result<Vec<Channel>, IdentityError>>,
     /// The other host that has answered last. It is asked before the rest, of which each may cost a timeout.
     answered: AtomicUsize,
 }
@@ -167,8 +167,9 @@ impl Reach {
             let answer = self
                 .ask(at, &Question::ContentsAt(index, gathering.among(&places)))
                 .await;
+            let name = &self.holders.nodes[at].name;
             gathering
-                .take(answer.map_err(|error| format!("the copy of {}: {}", self.holders.nodes[at].name, error.what)));
+                .take(answer.map_err(|error| LogError::Unavailable(format!("the copy of {name}: {}", error.what))));
         }
         gathering
     }

@@ -396,8 +396,9 @@ impl Etcd {
                 Some((index, places)) => Ask::ContentsAt(*index, gathering.among(places)),
                 None => Ask::Contents(Vec::from_iter(gathering.lacking.clone())),
             };
-            let answer = self.ask(member, marker, ask).await;
-            gathering.take(answer.map_err(|refusal| format!("the archive of {}: {refusal}", self.client.name(member))));
+            let (answer, name) = (self.ask(member, marker, ask).await, self.client.name(member));
+            gathering
+                .take(answer.map_err(|refusal| LogError::Unavailable(format!("the archive of {name}: {refusal}"))));
         }
         Ok(gathering)
     }

@@ -87,7 +87,7 @@ impl Client {
     /// Reads the key, and connects to nothing yet. `own`: the position of this process's member, if it is one.
     pub(crate) fn new(url: Url, own: Option<usize>) -> Result<Client, LogError> {
         let tls = Identity::new(&url.key_file, None).and_then(|identity| identity.client());
-        let (tls, members) = (tls.map_err(LogError::Url)?, &url.members);
+        let (tls, members) = (tls.map_err(|error| LogError::Url(error.to_string()))?, &url.members);
         let mut nearest: Vec<usize> = (0..members.len()).collect();
         // Only an address of this host can be bound.
         nearest.sort_by_key(|at| {

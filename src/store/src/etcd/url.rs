@@ -14,7 +14,31 @@ pub const PORT: u16 = 7200;
 pub const MEMBERS_MAX: usize = 7;
 /// From one port of a member to its next. The machines of a host usually have neighbouring ports.
 pub const PORT_STEP: u16 = 100;
+/// A member's two further ports lie above the one in the URL.
+const PORT_MAX: u16 = u16::MAX - 2 * PORT_STEP;
 const ELECTION_MS: std::ops::RangeInclusive<u64> = 100..=10_000;
+
+/// What is wrong with a URL, and how to write it.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[allow(missing_docs)] // the messages explain the variants
+pub enum UrlError {
+    #[error("it does not begin with {SCHEME}")]
+    Scheme,
+    #[error("{0:?} is not a member: write NAME=ADDRESS or NAME=ADDRESS:PORT")]
+    Member(String),
+    #[error("the port of member {0} must be from 1 to {PORT_MAX}")]
+    Port(String),
+    #[error("the store has at most {MEMBERS_MAX} members")]
+    TooManyMembers,
+    #[error("member {0} has the name or a port of another one")]
+    Duplicate(String),
+    #[error("election_ms must be a number from 100 to 10000")]
+    Election,
+    #[error("its only parameters are key_file and election_ms")]
+    Parameter,
+    #[error("add ?key_file=FILE with the store's key")]
+    NoKey,
+}
 
 /// One host's part in the store.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -56,8 +80,8 @@ impl Member {
         SocketAddr::new(self.address.ip(), self.address.port().saturating_add(2 * PORT_STEP))
     }
 
-    fn parse(text: &str) -> Result<Member, String> {
-        let form = || format!("{text:?} is not a member: write NAME=ADDRESS or NAME=ADDRESS:PORT");
+    fn parse(text: &str) -> Result<Member, UrlError> {
+        let form = || UrlError::Member(text.to_owned());
         let (name, address) = text.split_once('=').ok_or_else(form)?;
         let alone = || address.parse().map(|ip: IpAddr| SocketAddr::new(ip, PORT));
         let address: SocketAddr = address.parse().or_else(|_| alone()).map_err(|_| form())?;
@@ -65,9 +89,8 @@ impl Member {
         if name.is_empty() || !name.chars().all(is_allowed) || address.ip().is_unspecified() {
             return Err(form());
         }
-        let highest = u16::MAX - 2 * PORT_STEP;
-        if !(1..=highest).contains(&address.port()) {
-            return Err(format!("the port of member {name} must be from 1 to {highest}"));
+        if !(1..=PORT_MAX).contains(&address.port()) {
+            return Err(UrlError::Port(name.to_owned()));
         }
         let name = name.to_owned();
         Ok(Member { name, address })
@@ -103,17 +126,21 @@ impl Url {
     /// # Errors
     /// What is wrong, and how to write it.
     pub fn parse(url: &str) -> Result<Url, String> {
-        let rest = url.strip_prefix(SCHEME).ok_or("it does not begin with etcd://")?;
+        Url::checked(url).map_err(|error| error.to_string())
+    }
+
+    fn checked(url: &str) -> Result<Url, UrlError> {
+        let rest = url.strip_prefix(SCHEME).ok_or(UrlError::Scheme)?;
         let (members, query) = rest.split_once('?').unwrap_or((rest, ""));
         let members = members.split(',').map(Member::parse).collect::<Result<Vec<_>, _>>()?;
         if members.len() > MEMBERS_MAX {
-            return Err(format!("the store has at most {MEMBERS_MAX} members"));
+            return Err(UrlError::TooManyMembers);
         }
         let (mut names, mut addresses) = (BTreeSet::new(), BTreeSet::new());
         for member in &members {
             let own = [member.address, member.raft(), member.service()];
             if !names.insert(&member.name) || !own.into_iter().all(|address| addresses.insert(address)) {
-                return Err(format!("member {} has the name or a port of another one", member.name));
+                return Err(UrlError::Duplicate(member.name.clone()));
             }
         }
         let (mut key_file, mut election_ms) = (None, None);
@@ -122,12 +149,12 @@ impl Url {
                 Some(("key_file", path)) => key_file = Some(percent_decode_str(path).decode_utf8_lossy()),
                 Some(("election_ms", ms)) => {
                     let ms = ms.parse().ok().filter(|ms| ELECTION_MS.contains(ms));
-                    election_ms = Some(ms.ok_or("election_ms must be a number from 100 to 10000")?);
+                    election_ms = Some(ms.ok_or(UrlError::Election)?);
                 }
-                _ => return Err("its only parameters are key_file and election_ms".to_owned()),
+                _ => return Err(UrlError::Parameter),
             }
         }
-        let key_file = key_file.ok_or("add ?key_file=FILE with the store's key")?;
+        let key_file = key_file.ok_or(UrlError::NoKey)?;
         Ok(Url {
             members,
             key_file: Path::new(&*key_file).to_owned(),

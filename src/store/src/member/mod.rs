@@ -58,7 +58,7 @@ use tracing::{debug, info, warn};
 
 use crate::etcd::client::Client;
 use crate::etcd::url::{self, Url};
-use crate::rpc::tls::Identity;
+use crate::rpc::tls::{Identity, IdentityError};
 use directory::Directory;
 use look::Looks;
 use process::Process;
@@ -112,6 +112,12 @@ pub enum MemberError {
     /// etcd, or the archive.
     #[error(transparent)]
     Store(#[from] LogError),
+}
+
+impl From<IdentityError> for MemberError {
+    fn from(error: IdentityError) -> MemberError {
+        MemberError::Settings(error.to_string())
+    }
 }
 
 impl From<MemberError> for Failure {
@@ -226,7 +232,7 @@ async fn run_until(
     let unlisted = || MemberError::Settings(format!("the store's URL has no member {}", settings.name));
     let me = settings.url.position(&settings.name).ok_or_else(unlisted)?;
     let identity = Identity::new(&settings.url.key_file, Some(settings.url.members[me].address.ip()));
-    let (identity, board) = (identity.map_err(MemberError::Settings)?, Board::default());
+    let (identity, board) = (identity?, Board::default());
     let looks = Looks::new(version()?);
     let (directory, is_witness) = (
         Directory::open(&settings, &identity.fingerprints)?,

@@ -102,7 +102,7 @@ pub(super) fn start(
     let socket = socket.map_or_else(|| std::net::TcpListener::bind(address), Ok);
     let socket = socket.map_err(failed)?;
     socket.set_nonblocking(true).map_err(failed)?;
-    let acceptor = TlsAcceptor::from(identity.server().map_err(MemberError::Settings)?);
+    let acceptor = TlsAcceptor::from(identity.server()?);
     let (client, file) = (
         Client::new(settings.url.clone(), Some(me))?,
         archive_file(&settings.state_dir, &settings.machine),
@@ -161,10 +161,7 @@ fn look_after_hosts(
     (board, watch): (&Board, &Watch),
 ) -> Result<Arc<Paths>, MemberError> {
     let own = (Client::new(settings.url.clone(), Some(me))?, me); // the archive's thread may run the other client's connections
-    let (tls, paths) = (
-        identity.client().map_err(MemberError::Settings)?,
-        Arc::new(Paths::new(&settings.url, me)),
-    );
+    let (tls, paths) = (identity.client()?, Arc::new(Paths::new(&settings.url, me)));
     runtime.spawn(health::serve(watch.clone(), own.clone()));
     runtime.spawn(election::run(watch.clone(), board.clone(), own, tls));
     let (tried, watch) = (Arc::clone(&paths), watch.clone());

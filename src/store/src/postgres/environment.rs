@@ -8,6 +8,7 @@ use nix::unistd::{Uid, User};
 use quorate_host::text;
 
 use super::parameters::Parameters;
+use super::url::UrlError;
 
 /// Where Debian's server has its socket.
 pub(super) const SOCKET_DIRECTORY: &str = "/var/run/postgresql";
@@ -26,7 +27,7 @@ fn in_home(name: &str) -> Option<PathBuf> {
 }
 
 /// Fills in what `given` leaves open.
-pub(super) fn complete(mut given: Parameters) -> Result<Parameters, String> {
+pub(super) fn complete(mut given: Parameters) -> Result<Parameters, UrlError> {
     let regular = REGULAR
         .split(' ')
         .map(|name| (name, format!("PG{}", name.replace('_', "").to_uppercase())));
@@ -56,18 +57,22 @@ pub(super) fn complete(mut given: Parameters) -> Result<Parameters, String> {
     Ok(all.or(files))
 }
 
-fn service(name: &str) -> Result<Parameters, String> {
+fn service(name: &str) -> Result<Parameters, UrlError> {
     let own = env::var_os("PGSERVICEFILE")
         .map(PathBuf::from)
         .or_else(|| in_home(".pg_service.conf"));
     let directory = env::var_os("PGSYSCONFDIR").unwrap_or_else(|| "/etc/postgresql-common".into());
     let shared = Some(Path::new(&directory).join("pg_service.conf")).filter(|file| file.exists());
     for file in own.into_iter().chain(shared) {
-        let wrong = |what: String| format!("{}: {what}", file.display());
-        let (text, headline) = (
-            text::read(&file).map_err(|error| wrong(error.to_string()))?,
-            format!("[{name}]"),
-        );
+        let unreadable = |error: std::io::Error| UrlError::UnreadableServices {
+            file: file.clone(),
+            why: error.to_string(),
+        };
+        let wrong = |error| UrlError::InService {
+            file: file.clone(),
+            error: Box::new(error),
+        };
+        let (text, headline) = (text::read(&file).map_err(unreadable)?, format!("[{name}]"));
         let mut lines = text
             .lines()
             .map(str::trim)
@@ -77,15 +82,13 @@ fn service(name: &str) -> Result<Parameters, String> {
             for line in lines.take_while(|line| !line.starts_with('[')) {
                 let (name, value) = line
                     .split_once('=')
-                    .ok_or_else(|| wrong("a line has no =".to_owned()))?;
+                    .ok_or_else(|| UrlError::ServiceLine(file.clone()))?;
                 parameters.set(name.trim(), value.trim()).map_err(wrong)?;
             }
             return Ok(parameters);
         }
     }
-    Err(format!(
-        "neither ~/.pg_service.conf nor the system's pg_service.conf has the service {name:?}"
-    ))
+    Err(UrlError::NoService(name.to_owned()))
 }
 
 /// The user who logs in.
@@ -95,7 +98,7 @@ pub(super) fn user(parameters: &Parameters) -> String {
 }
 
 /// The password for each host: the one that is given, or that of the password file.
-pub(super) fn passwords(parameters: &Parameters) -> Result<Vec<Option<Vec<u8>>>, String> {
+pub(super) fn passwords(parameters: &Parameters) -> Result<Vec<Option<Vec<u8>>>, UrlError> {
     let hosts = parameters.get("host").split(',');
     let named = parameters.values.get("passfile").map(PathBuf::from);
     let Some(file) = named
@@ -106,11 +109,11 @@ pub(super) fn passwords(parameters: &Parameters) -> Result<Vec<Option<Vec<u8>>>,
         return Ok(hosts.map(|_| parameters.password.clone()).collect());
     };
     let text = match file.metadata().is_ok_and(|it| it.permissions().mode() & 0o007 != 0) {
-        true => Err(format!(
-            "passfile: every user can access {}; run `chmod 600` on it",
-            file.display()
-        )),
-        false => text::read(&file).map_err(|error| format!("passfile: {} cannot be read: {error}", file.display())),
+        true => Err(UrlError::PublicPasswords(file)),
+        false => text::read(&file).map_err(|error| UrlError::UnreadablePasswords {
+            file,
+            why: error.to_string(),
+        }),
     };
     // The login may need no password.
     let text = if named.is_some() {

@@ -6,9 +6,7 @@ use std::collections::BTreeMap;
 
 use percent_encoding::percent_decode_str;
 
-use super::url::encode;
-
-const UNCLEAR: &str = "in a user, a password and parameters write @ as %40, / as %2F, ? as %3F and & as %26";
+use super::url::{UrlError, encode};
 
 /// libpq's keywords, and one of tokio-postgres.
 const KEYWORDS: &str = "application_name channel_binding client_encoding connect_timeout dbname fallback_application_name gssdelegation \
@@ -68,18 +66,16 @@ pub(super) struct Parameters {
     pub password: Option<Vec<u8>>,
 }
 
-fn decode(name: &str, value: &str) -> Result<String, String> {
+fn decode(name: &str, value: &str) -> Result<String, UrlError> {
     let decoded = percent_decode_str(value).decode_utf8();
-    decoded
-        .map(Into::into)
-        .map_err(|_| format!("the value of {name} is not UTF-8"))
+    decoded.map(Into::into).map_err(|_| UrlError::NotUtf8(name.to_owned()))
 }
 
 impl Parameters {
-    pub(super) fn parse(text: &str) -> Result<Parameters, String> {
+    pub(super) fn parse(text: &str) -> Result<Parameters, UrlError> {
         match begins_with_keyword(text) {
             true => Parameters::of_pairs(text),
-            false => Parameters::of_url(&Parts::of(text.trim()).ok_or(UNCLEAR)?),
+            false => Parameters::of_url(&Parts::of(text.trim()).ok_or(UrlError::Unclear)?),
         }
     }
 
@@ -88,14 +84,14 @@ impl Parameters {
         self.values.get(name).map_or("", String::as_str)
     }
 
-    pub(super) fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
+    pub(super) fn set(&mut self, name: &str, value: &str) -> Result<(), UrlError> {
         match (name, value) {
             ("password", _) => self.password = (!value.is_empty()).then(|| value.into()),
             ("ssl", "true") | ("requiressl", "1") => return self.set("sslmode", "require"),
             _ if !is_keyword(name) && (self.password.is_some() || self.values.contains_key("sslpassword")) => {
-                return Err(format!("a parameter after the password is unknown; {UNCLEAR}"));
+                return Err(UrlError::UnknownAfterPassword);
             }
-            _ if !is_keyword(name) => return Err(format!("the parameter {name:?} is unknown")),
+            _ if !is_keyword(name) => return Err(UrlError::Unknown(name.to_owned())),
             (_, "") => drop(self.values.remove(name)),
             _ => drop(self.values.insert(name.to_owned(), value.to_owned())),
         }
@@ -109,7 +105,7 @@ impl Parameters {
         defaults
     }
 
-    fn of_url(parts: &Parts<'_>) -> Result<Parameters, String> {
+    fn of_url(parts: &Parts<'_>) -> Result<Parameters, UrlError> {
         let (mut place, mut query) = (Parameters::default(), Parameters::default());
         let (hosts, database) = parts.place.split_once('/').unwrap_or((parts.place, ""));
         let (mut names, mut ports) = (Vec::new(), Vec::new());
@@ -138,7 +134,7 @@ impl Parameters {
             .split('&')
             .filter(|text| !text.is_empty())
         {
-            let (name, value) = parameter.split_once('=').ok_or("a parameter has no =")?;
+            let (name, value) = parameter.split_once('=').ok_or(UrlError::NoValue)?;
             let value = decode(if is_keyword(name) { name } else { "a parameter" }, value)?;
             // libpq keeps the last one, but release 0.1.0 took them for a list.
             match (name, query.get(name)) {
@@ -151,18 +147,18 @@ impl Parameters {
         Ok(query.or(place))
     }
 
-    fn of_pairs(text: &str) -> Result<Parameters, String> {
+    fn of_pairs(text: &str) -> Result<Parameters, UrlError> {
         let (mut parameters, mut rest) = (Parameters::default(), text.trim_start());
         while !rest.is_empty() {
             let pair = rest
                 .split_once('=')
                 .filter(|it| !it.0.trim().contains(char::is_whitespace));
-            let (name, after) = pair.ok_or("a parameter has no =; put a value with spaces in single quotes")?;
+            let (name, after) = pair.ok_or(UrlError::NoValueInPairs)?;
             let quoted = after.trim_start().strip_prefix('\'');
             let (mut characters, mut value) = (quoted.unwrap_or(after.trim_start()).chars(), String::new());
             loop {
                 match (characters.next(), quoted) {
-                    (None, Some(_)) => return Err("a quote is not closed".to_owned()),
+                    (None, Some(_)) => return Err(UrlError::OpenQuote),
                     (None, None) | (Some('\''), Some(_)) => break,
                     (Some(space), None) if space.is_ascii_whitespace() => break,
                     (Some('\\'), _) => value.extend(characters.next()),

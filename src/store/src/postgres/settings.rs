@@ -10,7 +10,7 @@ use tokio_postgres::config::{ChannelBinding, Host, SslMode, TargetSessionAttrs};
 use super::environment;
 use super::hosts::{Hosts, is_local};
 use super::tls::Mode;
-use crate::postgres::url::{Url, shown};
+use crate::postgres::url::{Url, UrlError, shown};
 
 /// A host that does not answer the first packet is given up after this long: in a cluster another one will.
 const CONNECT: Duration = Duration::from_secs(1);
@@ -38,7 +38,7 @@ impl std::fmt::Debug for Settings {
 impl Settings {
     /// Understand `url`, and read the certificates that it names.
     pub fn parse(url: &str) -> Result<Settings, LogError> {
-        let wrong = |what: &str| LogError::Url(format!("{}: {what}", shown(url)));
+        let wrong = |what: &dyn std::fmt::Display| LogError::Url(format!("{}: {what}", shown(url)));
         let Url {
             config,
             any,
@@ -48,11 +48,11 @@ impl Settings {
         let (hosts, addresses) = (config.get_hosts(), config.get_hostaddrs());
         let passwords = environment::passwords(&parameters).map_err(|what| wrong(&what))?;
         if !addresses.is_empty() && addresses.len() != hosts.len() {
-            return Err(wrong("give one hostaddr for each host"));
+            return Err(wrong(&"give one hostaddr for each host"));
         }
         let ports = config.get_ports();
         if ports.len() > 1 && ports.len() != hosts.len() {
-            return Err(wrong("give one port for all hosts, or one port for each host"));
+            return Err(wrong(&"give one port for all hosts, or one port for each host"));
         }
         let mut connector = None;
         let mut alone = |(at, host): (usize, &Host)| {
@@ -90,7 +90,11 @@ impl Settings {
             });
             Ok(super::hosts::Host::new(alone, connector.clone().filter(|_| encrypted)))
         };
-        let hosts = hosts.iter().enumerate().map(&mut alone).collect::<Result<_, String>>();
+        let hosts = hosts
+            .iter()
+            .enumerate()
+            .map(&mut alone)
+            .collect::<Result<_, UrlError>>();
         Ok(Settings {
             hosts: Arc::new(Hosts::new(hosts.map_err(|what| wrong(&what))?)),
         })

@@ -27,6 +27,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_postgres::tls::{ChannelBinding, MakeTlsConnect, TlsConnect, TlsStream};
 
 use super::certificate::{Verifier, end_point_hash};
+use super::url::UrlError;
 
 /// How much the server's certificate must prove.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -55,7 +56,7 @@ pub(super) struct Options {
 
 impl Options {
     /// Take one parameter of a URL; false: it is not about TLS.
-    pub(super) fn take(&mut self, name: &str, value: &str) -> Result<bool, String> {
+    pub(super) fn take(&mut self, name: &str, value: &str) -> Result<bool, UrlError> {
         match name {
             "sslmode" => self.mode = Some(mode(value)?),
             "sslrootcert" => self.authorities = Some(value.into()),
@@ -67,7 +68,7 @@ impl Options {
                     (true, "tlsv1.3") => self.shuns_tls12 = true,
                     (false, "tlsv1.2") => self.shuns_tls13 = true,
                     (true, "tlsv1" | "tlsv1.1" | "tlsv1.2") | (false, "tlsv1.3") => {}
-                    _ => return Err(format!("{name} must be TLSv1.2 or TLSv1.3")),
+                    _ => return Err(UrlError::TlsVersion(name.to_owned())),
                 }
             }
             _ => return Ok(false),
@@ -81,12 +82,10 @@ impl Options {
     }
 
     /// Read the files and make what connects in `mode`.
-    pub(super) fn connector(&self, mode: Mode) -> Result<Connector, String> {
+    pub(super) fn connector(&self, mode: Mode) -> Result<Connector, UrlError> {
         let named = self.authorities.as_deref().filter(|file| *file != Path::new("system"));
         if named.is_none() && (mode == Mode::VerifyCa || mode != Mode::VerifyFull && self.authorities.is_some()) {
-            return Err("anybody can get a certificate from an authority that this host trusts: set sslrootcert to the CA that \
-             signed the database's certificate, or use sslmode=verify-full"
-                .to_owned());
+            return Err(UrlError::PublicAuthority);
         }
         let provider = provider();
         let named = named
@@ -97,7 +96,7 @@ impl Options {
             None if mode != Mode::VerifyFull => None,
             named => {
                 let builder = WebPkiServerVerifier::builder_with_provider(roots(named.clone())?, Arc::clone(&provider));
-                Some(builder.build().map_err(|error| format!("sslrootcert: {error}"))?)
+                Some(builder.build().map_err(|error| UrlError::Verifier(error.to_string()))?)
             }
         };
         let verifier = Verifier {
@@ -110,7 +109,7 @@ impl Options {
         let versions: Vec<_> = versions.into_iter().filter(|it| !it.1).map(|it| it.0).collect();
         let verified = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&versions)
-            .map_err(|_| "ssl_min_protocol_version is above ssl_max_protocol_version")?
+            .map_err(|_| UrlError::NoTlsVersion)?
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(verifier));
         let mut config = match (&self.certificate, &self.key) {
@@ -128,7 +127,7 @@ impl Options {
                 };
                 verified.with_client_cert_resolver(identity(certificate, key).map_err(blame)?)
             }
-            _ => return Err("sslcert and sslkey must be set together: a certificate and its key".to_owned()),
+            _ => return Err(UrlError::HalfIdentity),
         };
         config.enable_sni = !self.hides_name;
         config
@@ -139,38 +138,39 @@ impl Options {
 }
 
 /// The `named` authorities, or those that this host trusts.
-fn roots(named: Option<Vec<CertificateDer<'static>>>) -> Result<Arc<RootCertStore>, String> {
+fn roots(named: Option<Vec<CertificateDer<'static>>>) -> Result<Arc<RootCertStore>, UrlError> {
     let mut roots = RootCertStore::empty();
     match named {
         Some(named) => named
             .into_iter()
             .try_for_each(|it| roots.add(it))
-            .map_err(|error| format!("sslrootcert has a broken certificate: {error}"))?,
+            .map_err(|error| UrlError::BrokenAuthority(error.to_string()))?,
         None => drop(roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs)),
     }
     if roots.is_empty() {
-        return Err(
-            "this host trusts no certificate authority (Debian: install ca-certificates); \
-                    name the file of the one that signed the database's certificate with sslrootcert"
-                .to_owned(),
-        );
+        return Err(UrlError::NoAuthority);
     }
     Ok(Arc::new(roots))
 }
 
-fn mode(text: &str) -> Result<Mode, String> {
+fn mode(text: &str) -> Result<Mode, UrlError> {
     match text.to_ascii_lowercase().as_str() {
         "disable" => Ok(Mode::Disable),
         "allow" | "prefer" => Ok(Mode::Prefer),
         "require" => Ok(Mode::Require),
         "verify-ca" => Ok(Mode::VerifyCa),
         "verify-full" => Ok(Mode::VerifyFull),
-        _ => Err("this sslmode is not supported; write verify-full, verify-ca, require or disable".to_owned()),
+        _ => Err(UrlError::TlsMode),
     }
 }
 
-fn unusable(parameter: &str, FileError { file, error, fix }: &FileError) -> String {
-    format!("{parameter}: {} {error}; {fix}", file.display())
+fn unusable(parameter: &'static str, FileError { file, error, fix }: &FileError) -> UrlError {
+    UrlError::TlsFile {
+        parameter,
+        file: file.clone(),
+        why: error.to_string(),
+        fix,
+    }
 }
 
 /// Makes TLS connections for tokio-postgres.

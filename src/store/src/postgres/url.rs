@@ -8,6 +8,7 @@ use tokio_postgres::config::Host;
 
 use crate::postgres::parameters::{Parameters, Parts, begins_with_keyword};
 use crate::postgres::settings::with_source;
+pub use crate::postgres::url_error::UrlError;
 use crate::postgres::{environment, tls};
 
 /// What stays as it is in a value (RFC 3986 2.3, and `/` for paths).
@@ -37,7 +38,7 @@ impl std::fmt::Debug for Url {
 
 impl Url {
     /// Only a service file is read, and nothing is connected to. Errors name no values: one may be a password.
-    pub fn parse(url: &str) -> Result<Url, String> {
+    pub fn parse(url: &str) -> Result<Url, UrlError> {
         let mut parameters = environment::complete(Parameters::parse(url)?)?;
         let host = parameters
             .values
@@ -53,7 +54,9 @@ impl Url {
                 pairs += &format!("{name}='{}' ", value.replace('\\', "\\\\").replace('\'', "\\'"));
             }
         }
-        let mut config = pairs.parse::<Config>().map_err(|error| with_source(&error))?;
+        let mut config = pairs
+            .parse::<Config>()
+            .map_err(|error| UrlError::Driver(with_source(&error)))?;
         if let Some(password) = &parameters.password {
             config.password(password);
         }
@@ -69,12 +72,12 @@ impl Url {
 }
 
 /// A parameter as tokio-postgres knows it; `None`: it changes nothing for this client.
-fn for_driver<'a>(name: &'a str, value: &'a str) -> Result<Option<(&'a str, &'a str)>, String> {
+fn for_driver<'a>(name: &'a str, value: &'a str) -> Result<Option<(&'a str, &'a str)>, UrlError> {
     Ok(match (name, value) {
         ("keepalives_count", _) => Some(("keepalives_retries", value)),
         ("target_session_attrs", "primary") => Some((name, "read-write")),
         ("target_session_attrs", "standby" | "prefer-standby") => {
-            return Err("quorate must write: remove target_session_attrs".to_owned());
+            return Err(UrlError::Standby);
         }
         ("client_encoding" | "fallback_application_name" | "passfile" | "sslcompression" | "sslpassword", _)
         | ("gssdelegation" | "gsslib" | "krbsrvname", _)
@@ -82,7 +85,7 @@ fn for_driver<'a>(name: &'a str, value: &'a str) -> Result<Option<(&'a str, &'a 
         | ("requiressl", "0")
         | ("sslcertmode", "allow") => None,
         ("gssencmode" | "replication" | "require_auth" | "requirepeer" | "sslcertmode" | "sslcrl" | "sslcrldir", _) => {
-            return Err(format!("{name} is not supported, and would have no effect: remove it"));
+            return Err(UrlError::Unsupported(name.to_owned()));
         }
         _ => Some((name, value)),
     })
@@ -100,7 +103,7 @@ pub fn is_postgresql(text: &str) -> bool {
 }
 
 /// Checks such a text, and returns it as a URL.
-pub fn canonical(text: &str) -> Result<String, String> {
+pub fn canonical(text: &str) -> Result<String, UrlError> {
     check(text)?;
     Ok(if begins_with_keyword(text) {
         Parameters::parse(text)?.into_url()
@@ -111,6 +114,10 @@ pub fn canonical(text: &str) -> Result<String, String> {
 
 /// The same with all that the environment adds, for a service that has another environment, user and host.
 pub fn self_contained(text: &str) -> Result<String, String> {
+    with_environment(text).map_err(|error| error.to_string())
+}
+
+fn with_environment(text: &str) -> Result<String, UrlError> {
     let url = canonical(text)?;
     let given = Parameters::parse(&url)?;
     let mut all = environment::complete(given.clone())?;
@@ -121,9 +128,7 @@ pub fn self_contained(text: &str) -> Result<String, String> {
         all.values.remove("passfile");
         all.password.clone_from(password);
     } else if all.get("passfile").is_empty() {
-        return Err(
-            "~/.pgpass does not have one password for all hosts: name a file for this machine with passfile".to_owned(),
-        );
+        return Err(UrlError::SeveralPasswords);
     }
     if all.password.is_some() {
         all.set("user", &environment::user(&all))?;
@@ -142,7 +147,7 @@ pub fn hosts(url: &str) -> Vec<String> {
 }
 
 /// Whether `url` can be one of a database, for a message that names the line it stands in.
-pub fn check(url: &str) -> Result<(), String> {
+pub fn check(url: &str) -> Result<(), UrlError> {
     Url::parse(url).map(drop)
 }
 
@@ -236,7 +241,7 @@ mod test {
             ("host=db password=a secret", "single quotes"),
             ("host=db password='secret", "not closed"),
         ] {
-            let error = Url::parse(url).unwrap_err();
+            let error = Url::parse(url).unwrap_err().to_string();
             assert!(error.contains(reason) && !error.contains("secret"), "{error}");
             assert!(!shown(url).contains("secret"), "{}", shown(url));
         }

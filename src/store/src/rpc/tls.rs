@@ -5,8 +5,10 @@
 //! While the key changes, a process trusts the authorities of all its keys, and each former one signs the newest. So a host with any one of
 //! these keys accepts its chain, also in etcd, which can present only one.
 
+use std::error::Error;
+use std::io;
 use std::net::IpAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use base64::Engine;
@@ -55,7 +57,7 @@ impl Key {
         params
     }
 
-    fn certify(&self, params: &CertificateParams, subject: &Key) -> Result<CertificateDer<'static>, String> {
+    fn certify(&self, params: &CertificateParams, subject: &Key) -> Result<CertificateDer<'static>, IdentityError> {
         let signed = params.signed_by(subject, &Issuer::new(self.authority(0), self));
         Ok(signed.map_err(failed)?.der().clone())
     }
@@ -91,30 +93,47 @@ pub(crate) struct Identity {
 const READERS: &str = ". Only root and the machine's services may read the key, so run commands as root. On a host without \
                        systemd, the services need the `chown` that docs/reference/configuration.md describes";
 
+/// Why a process has no certificate.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum IdentityError {
+    #[error("the store's key {}: {error}{}", file.display(), if error.kind() == io::ErrorKind::PermissionDenied { READERS } else { "" })]
+    KeyFile { file: PathBuf, error: io::Error },
+    /// Why the process lacks the keys of the nodes.
+    #[error("{0}")]
+    NodeKeys(String),
+    #[error("there is no key")]
+    NoKey,
+    #[error("the host has no random bytes: {0}")]
+    NoRandomBytes(getrandom::Error),
+    #[error("the store's certificate cannot be made: {0}")]
+    Certificate(Box<dyn Error + Send + Sync>),
+    #[error("the built-in store needs TLS, and {0}")]
+    ForStore(Box<IdentityError>),
+    #[error("blocks cross the network with TLS, and {0}")]
+    ForCopies(Box<IdentityError>),
+}
+
 impl Identity {
     /// A new certificate of a client, or of the server at `address`, in the store whose key is in `key_file`.
-    pub(crate) fn new(key_file: &Path, address: Option<IpAddr>) -> Result<Identity, String> {
-        let ring = keys::read(key_file).map_err(|error| {
-            let readers = match error.kind() {
-                std::io::ErrorKind::PermissionDenied => READERS,
-                _ => "",
-            };
-            format!("the store's key {}: {error}{readers}", key_file.display())
+    pub(crate) fn new(key_file: &Path, address: Option<IpAddr>) -> Result<Identity, IdentityError> {
+        let ring = keys::read(key_file).map_err(|error| IdentityError::KeyFile {
+            file: key_file.to_owned(),
+            error,
         })?;
-        Identity::of_keys(&ring, address).map_err(|why| format!("the built-in store needs TLS, and {why}"))
+        Identity::of_keys(&ring, address).map_err(|why| IdentityError::ForStore(why.into()))
     }
 
     /// The same for all who share a key of the `ring`.
-    pub(crate) fn of_keys(ring: &[[u8; 32]], address: Option<IpAddr>) -> Result<Identity, String> {
+    pub(crate) fn of_keys(ring: &[[u8; 32]], address: Option<IpAddr>) -> Result<Identity, IdentityError> {
         let mut secret = [0; 32];
-        getrandom::fill(&mut secret).map_err(|error| format!("the host has no random bytes: {error}"))?;
+        getrandom::fill(&mut secret).map_err(IdentityError::NoRandomBytes)?;
 
         let signers = Vec::from_iter(
             keys::derived(ring, "quorate store 1 certificate authority")
                 .iter()
                 .map(Key::new),
         );
-        let (newest, former) = signers.split_first().ok_or("there is no key")?;
+        let (newest, former) = signers.split_first().ok_or(IdentityError::NoKey)?;
         let key = Key::new(&secret);
         let mut own = key.params("quorate");
         own.subject_alt_names.extend(address.map(SanType::IpAddress));
@@ -133,7 +152,7 @@ impl Identity {
                 .collect::<Result<_, _>>()?,
             key: [&PKCS8_PREFIX[..], &secret].concat(),
             datagram_keys: keys::derived(ring, "quorate store 1 datagrams"),
-            fingerprints: signers.iter().map(fingerprint).collect::<Result<_, String>>()?,
+            fingerprints: signers.iter().map(fingerprint).collect::<Result<_, IdentityError>>()?,
         })
     }
 
@@ -153,7 +172,7 @@ impl Identity {
         ]
     }
 
-    pub(crate) fn client(&self) -> Result<Arc<ClientConfig>, String> {
+    pub(crate) fn client(&self) -> Result<Arc<ClientConfig>, IdentityError> {
         let versions = ClientConfig::builder_with_provider(provider());
         let verified = versions.with_safe_default_protocol_versions().map_err(failed)?;
         let verified = verified.with_root_certificates(self.roots()?);
@@ -164,7 +183,7 @@ impl Identity {
     }
 
     /// A server that lets in only clients with a certificate of the same store.
-    pub(crate) fn server(&self) -> Result<Arc<ServerConfig>, String> {
+    pub(crate) fn server(&self) -> Result<Arc<ServerConfig>, IdentityError> {
         let clients = WebPkiClientVerifier::builder_with_provider(Arc::new(self.roots()?), provider());
         let clients = clients.build().map_err(failed)?;
         let config = tls::server(|builder| {
@@ -178,7 +197,7 @@ impl Identity {
         Ok(Arc::new(config))
     }
 
-    fn roots(&self) -> Result<RootCertStore, String> {
+    fn roots(&self) -> Result<RootCertStore, IdentityError> {
         let mut roots = RootCertStore::empty();
         self.authorities
             .iter()
@@ -192,6 +211,6 @@ impl Identity {
     }
 }
 
-fn failed(error: impl std::fmt::Display) -> String {
-    format!("the store's certificate cannot be made: {error}")
+fn failed(error: impl Error + Send + Sync + 'static) -> IdentityError {
+    IdentityError::Certificate(error.into())
 }

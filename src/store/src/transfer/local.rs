@@ -7,6 +7,7 @@ use machine::state::parts::ZERO_BLOCK;
 
 use super::{Block, Read, Source, Target, filled};
 use crate::Place;
+use crate::checkpoints::BlockError;
 
 /// A page of a [`Local`] never ends within a group of so many neighbours, because a backup stores them together.
 pub const GROUP_BLOCKS: u8 = 64;
@@ -71,7 +72,7 @@ impl<H, E, I: Iterator<Item = Result<(Place, H), E>>, F: Fn(Place, H) -> Option<
 
     async fn read(&self, blocks: Vec<(Place, H)>) -> Result<Vec<Read>, E> {
         let read = |(place, handle)| {
-            let bytes = (self.read)(place, handle).ok_or("it does not match its hash")?;
+            let bytes = (self.read)(place, handle).ok_or(BlockError::OtherBytes)?;
             Ok(Block::new(place, bytes))
         };
         Ok(blocks.into_iter().map(read).collect())

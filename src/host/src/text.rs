@@ -4,6 +4,8 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
+use encoding_rs::UTF_8;
+
 /// Settings and keys are a page long, and a bundle of all public certificate authorities has 200 KiB.
 pub const BYTES_MAX: u64 = 1 << 20;
 
@@ -36,22 +38,35 @@ pub fn read(path: &Path) -> io::Result<String> {
 /// # Errors
 /// It is neither.
 pub fn decode(bytes: &[u8]) -> io::Result<String> {
-    let wide = |rest: &[u8], unit: fn([u8; 2]) -> u16| match rest.as_chunks() {
-        (pairs, []) => char::decode_utf16(pairs.iter().copied().map(unit))
-            .collect::<Result<String, _>>()
-            .ok(),
-        _ => None,
-    };
-    let text = match bytes {
-        [0xff, 0xfe, rest @ ..] => wide(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => wide(rest, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, rest @ ..] | rest => String::from_utf8(rest.to_vec()).ok(),
-    };
-    text.ok_or_else(|| {
-        let line = bytes
-            .utf8_chunks()
-            .next()
-            .map_or(1, |it| it.valid().split('\n').count());
-        io::Error::new(io::ErrorKind::InvalidData, format!("line {line} is not UTF-8 text"))
-    })
+    match UTF_8.decode(bytes) {
+        (text, _, false) => Ok(text.into_owned()),
+        (text, _, true) => {
+            let sound = text.chars().take_while(|it| *it != char::REPLACEMENT_CHARACTER);
+            let line = 1 + sound.filter(|it| *it == '\n').count();
+            Err(io::Error::new(
+                io::ErrorKind::InvalidData,
+                format!("line {line} is not UTF-8 text"),
+            ))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_byte_order_mark_names_the_encoding_and_other_text_is_refused_with_its_line() {
+        for bytes in [
+            &b"\xc3\xa9\n"[..],
+            b"\xef\xbb\xbf\xc3\xa9\n",
+            b"\xff\xfe\xe9\0\n\0",
+            b"\xfe\xff\0\xe9\0\n",
+        ] {
+            assert_eq!(decode(bytes).unwrap(), "é\n");
+        }
+        for bytes in [&b"a\ncaf\xe9\n"[..], b"\xff\xfe\n\0b"] {
+            assert_eq!(decode(bytes).unwrap_err().to_string(), "line 2 is not UTF-8 text");
+        }
+    }
 }

@@ -4,6 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use encoding_rs::UTF_8;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
@@ -38,14 +39,13 @@ fn read(file: &Path) -> Result<Encoded, FileError> {
         error: io::Error::new(error.kind(), format!("cannot be read: {error}")),
         fix: "name a readable file in PEM format",
     })?;
-    let text = text::decode(&bytes).unwrap_or_else(|_| String::from_utf8_lossy(&bytes).into_owned());
+    // Neither DER nor the text around a PEM block has to be UTF-8.
+    let (text, ..) = UTF_8.decode(&bytes);
     if !text.contains("-----BEGIN ") {
         return Ok(Encoded::Der(bytes));
     }
-    // Files that were joined may have a BOM each, and may lack the line end between them.
-    let text = text
-        .replace('\u{feff}', "")
-        .replace("----------BEGIN", "-----\n-----BEGIN");
+    // Files that were joined may lack the line end between them.
+    let text = text.replace("----------BEGIN", "-----\n-----BEGIN");
     Ok(Encoded::Pem(
         text.lines().flat_map(|line| [line.trim(), "\n"]).collect(),
     ))

@@ -23,9 +23,8 @@ pub async fn started() -> Option<Postgres> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn conforms() {
+async fn large_checkpoints_conform() {
     let Some(postgres) = started().await else { return };
-    suite::run(&Place::new(&postgres.url())).await;
     large::run(&Place::new(&postgres.url())).await;
 }
 

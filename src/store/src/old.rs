@@ -61,7 +61,9 @@ enum Link {
 /// A machine in an [`OldStore`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Named {
+    /// Its key in the other tables.
     pub number: i64,
+    /// As the settings have it.
     pub name: String,
 }
 
@@ -385,12 +387,14 @@ impl Excerpt {
         Ok(Excerpt(to))
     }
 
+    /// Adds an entry, unless the file has one at that position.
     pub fn add_row(&self, row: &Row) -> Result<(), rusqlite::Error> {
         let values = params![row.index.0 as i64, row.term.0 as i64, row.id.to_be_bytes(), row.entry];
         let statement = "INSERT OR IGNORE INTO log (machine, pos, term, id, entry) VALUES (1, ?1, ?2, ?3, ?4)";
         self.0.prepare_cached(statement)?.execute(values).map(drop)
     }
 
+    /// Adds a checkpoint as an agreed one, without its blocks.
     pub fn add_header(&self, header: &Header) -> Result<(), rusqlite::Error> {
         let statement =
             "INSERT INTO checkpoint (machine, pos, state, uploader, at_ns, digest, description, blocks, bytes)
@@ -400,6 +404,7 @@ impl Excerpt {
         self.0.execute(statement, values).map(drop)
     }
 
+    /// Adds a block to the checkpoint at `index`.
     pub fn add_block(&self, index: Index, StoredBlock { place, data }: &StoredBlock) -> Result<(), rusqlite::Error> {
         let index = index.0 as i64;
         let statement = "INSERT INTO block (machine, space, number, pos, hash) VALUES (1, ?1, ?2, ?3, ?4)";
@@ -411,6 +416,7 @@ impl Excerpt {
         self.0.prepare_cached(statement)?.execute(values).map(drop)
     }
 
+    /// Commits all that was added.
     pub fn close(self) -> Result<(), rusqlite::Error> {
         self.0.execute_batch("COMMIT")
     }

@@ -11,10 +11,12 @@ use serde::ser::Serializer;
 /// Most room taken on the word of a length that was not checked yet, in bytes.
 const TRUSTED_BYTES_MAX: usize = 4096;
 
+/// Writes all bytes at once.
 pub fn serialize<S: Serializer>(bytes: &[u8], to: S) -> Result<S::Ok, S::Error> {
     to.serialize_bytes(bytes)
 }
 
+/// Reads what [`serialize`] has written.
 pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<u8>, D::Error> {
     from.deserialize_byte_buf(Octets)
 }

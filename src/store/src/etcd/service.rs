@@ -35,13 +35,10 @@ pub(crate) enum Reserved {}
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Request {
+    /// Is refused as a request of another version.
     Number0(Reserved),
     /// Returns a `Piece` of one of the guest's files, of which the client `has` this hash.
-    File {
-        name: String,
-        number: u64,
-        has: [u8; 32],
-    },
+    File { name: String, number: u64, has: [u8; 32] },
     /// For the archive.
     Archive {
         machine: String,
@@ -55,18 +52,14 @@ pub(crate) enum Request {
         from: Option<(SocketAddr, Rank)>,
     },
     /// Its bytes follow the request. Returns when they are on the disk of a member of this `generation`.
-    PutPayload {
-        generation: u64,
-        name: Name,
-    },
+    PutPayload { generation: u64, name: Name },
     /// Its bytes follow the answer.
     GetPayload(Name),
     /// The member and its etcd stand still for the [`OUTAGE`](quorate_protocol::drill::OUTAGE) of a drill.
     Pause,
     /// Returns the confirmed [`Hashes`](crate::checked::Hashes) of one of the guest's files.
-    Hashes {
-        name: String,
-    },
+    Hashes { name: String },
+    /// The same.
     Number8(Reserved),
     /// See [`Watch::next`](crate::watch::Watch::next). A node's `NodeReport` follows the request, in JSON.
     Health {
@@ -78,16 +71,10 @@ pub(crate) enum Request {
     /// See [`relay`](crate::rpc::relay::relay).
     Recorder,
     /// A `HostReport` follows the answer, in JSON. Releases before 0.5.0 refuse this: see [`outdated`](super::reports::outdated).
-    HostReport {
-        machine: String,
-        tries_paths: bool,
-    },
+    HostReport { machine: String, tries_paths: bool },
     /// Returns a [`Page`](super::remains::Page) of the rows that the member's disk has from this entry on, also of those that
     /// are not committed.
-    Remains {
-        machine: String,
-        from: Index,
-    },
+    Remains { machine: String, from: Index },
 }
 
 /// Unless said otherwise, each returns what the method of [`Store`](crate::Store) with its name does.

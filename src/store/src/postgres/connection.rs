@@ -82,6 +82,7 @@ struct Open {
 }
 
 impl Connection {
+    /// Connects at its first statement. Log messages call it by this `name`.
     pub fn new(name: &'static str, settings: Settings) -> Connection {
         Connection {
             name,

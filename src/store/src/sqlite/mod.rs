@@ -363,7 +363,9 @@ impl Log for Sqlite {
 
 /// What goes wrong on a store's thread.
 pub enum Failure {
+    /// SQLite's own error, which is not classified yet.
     Sqlite(rusqlite::Error),
+    /// An error that the caller gets as it is.
     Log(LogError),
 }
 

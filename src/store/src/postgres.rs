@@ -25,7 +25,6 @@ mod fault;
 mod heartbeat;
 mod hollow;
 mod hosts;
-pub mod lane;
 mod licence;
 mod machines;
 mod paging;
@@ -38,6 +37,7 @@ pub mod settings;
 mod survey;
 mod tls;
 pub mod url;
+mod url_error;
 pub mod wire;
 
 use std::sync::atomic::{AtomicU64, Ordering};

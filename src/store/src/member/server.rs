@@ -24,12 +24,12 @@ use super::remains::Remains;
 use super::{Board, MemberError, Settings, TIMEOUT, archive_file, election, health, scrub};
 use crate::etcd::client::Client;
 use crate::etcd::service::{Ask, METHOD, Request};
-use crate::etcd::status::{MemberStatus, Reported};
+use crate::etcd::status::Reported;
 use crate::etcd::{Etcd, files};
+use crate::rpc::Refusal;
 use crate::rpc::relay::relay;
 use crate::rpc::serving::{HANDSHAKES_MAX, Worker, answer, serve};
 use crate::rpc::tls::Identity;
-use crate::rpc::{OTHER_VERSION, Refusal};
 use crate::watch::Watch;
 
 /// After a failure to accept, which usually means that no more files can be opened.
@@ -102,7 +102,7 @@ pub(super) fn start(
     let socket = socket.map_or_else(|| std::net::TcpListener::bind(address), Ok);
     let socket = socket.map_err(failed)?;
     socket.set_nonblocking(true).map_err(failed)?;
-    let acceptor = TlsAcceptor::from(identity.server().map_err(MemberError::Settings)?);
+    let acceptor = TlsAcceptor::from(identity.server()?);
     let (client, file) = (
         Client::new(settings.url.clone(), Some(me))?,
         archive_file(&settings.state_dir, &settings.machine),
@@ -161,10 +161,7 @@ fn look_after_hosts(
     (board, watch): (&Board, &Watch),
 ) -> Result<Arc<Paths>, MemberError> {
     let own = (Client::new(settings.url.clone(), Some(me))?, me); // the archive's thread may run the other client's connections
-    let (tls, paths) = (
-        identity.client().map_err(MemberError::Settings)?,
-        Arc::new(Paths::new(&settings.url, me)),
-    );
+    let (tls, paths) = (identity.client()?, Arc::new(Paths::new(&settings.url, me)));
     runtime.spawn(health::serve(watch.clone(), own.clone()));
     runtime.spawn(election::run(watch.clone(), board.clone(), own, tls));
     let (tried, watch) = (Arc::clone(&paths), watch.clone());
@@ -246,12 +243,10 @@ impl Service {
         let failed = |error: tokio::task::JoinError| Refusal::Failed(error.to_string());
         let name = self.client.name(self.me);
         match (request, &self.archive) {
-            (Request::Status { machine }, _) => Ok(answer(MemberStatus::of(name, self.member_report(&machine)))),
             (Request::Report { machine, from }, _) => {
                 self.board.note_caller(from);
                 Ok(answer(Reported::of(name, self.member_report(&machine))))
             }
-            (Request::WholeReport { .. }, _) => Err(Refusal::Failed(OTHER_VERSION.to_owned())),
             (Request::HostReport { machine, tries_paths }, _) => {
                 tries_paths.then(|| self.paths.try_again());
                 let json = serde_json::to_vec(&self.host_report(&machine)).expect("a report is plain data");
@@ -267,7 +262,6 @@ impl Service {
             (Request::PutPayload { name, .. }, _) => self.payloads.put(name, rest).await.map(answer),
             (Request::GetPayload(name), _) => Ok([answer(()), self.payloads.get(name).await?].concat()),
             (Request::Health { node, known }, _) => {
-                // A node of release 0.4.0 sends none.
                 if node.is_some() {
                     self.board.get().node = serde_json::from_slice(&rest).ok().map(|it| (Instant::now(), it));
                 }

@@ -292,7 +292,7 @@ fn guest(config: &Config, genesis: Result<Option<Entry>, LogError>, needs_recove
         Err(error) => {
             let found = format!("the guest's files are readable, but cannot be compared with the log, because {error}");
             let verdict = match error {
-                LogError::Damaged { .. } | LogError::Schema(_) => Verdict::Wrong,
+                LogError::Damaged { .. } | LogError::Schema(_) | LogError::OtherTables(_) => Verdict::Wrong,
                 _ => Verdict::Unknown,
             };
             return Finding::new("guest", found, verdict, &remedy(error, needs_recovery));

@@ -437,7 +437,7 @@ pub(super) fn store_and_secrets(
     };
     let store = match store.strip_prefix("sqlite:").map(std::path::absolute) {
         Some(Ok(file)) => format!("sqlite:{}", file.display()),
-        _ if url::is_postgresql(store) => url::self_contained(store).map_err(wrong)?,
+        _ if url::is_postgresql(store) => url::self_contained(store).map_err(|error| wrong(error.to_string()))?,
         _ => store.to_owned(),
     };
     if url::is_postgresql(&store) {

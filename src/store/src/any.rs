@@ -7,6 +7,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use quorate_membership::survey::StoreKind;
 use quorate_protocol::log::{Appended, Head, Index, Lease, Log, LogError, NewRow, NodeId, Row, Term};
 
 use crate::copies::Holders;
@@ -54,6 +55,16 @@ impl Url<'_> {
                 shown(url)
             ))),
         }
+    }
+}
+
+/// What the survey needs to know of the store with this URL.
+#[must_use]
+pub fn kind(url: &str) -> StoreKind {
+    match Url::parse(url) {
+        Ok(Url::Etcd) => StoreKind::BuiltIn,
+        Ok(Url::Sqlite(_)) => StoreKind::File,
+        Ok(Url::Postgres | Url::Memory) | Err(_) => StoreKind::Database,
     }
 }
 

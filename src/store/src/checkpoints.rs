@@ -248,11 +248,7 @@ pub fn unpack(packed: &[u8]) -> Result<Vec<u8>, String> {
 }
 
 /// What a block holds, checked; `None`: zeroes.
-pub fn contents(block: &StoredBlock) -> Result<Option<[u8; BLOCK_BYTES]>, String> {
-    checked_contents(block).map_err(|error| error.to_string())
-}
-
-pub(crate) fn checked_contents(block: &StoredBlock) -> Result<Option<[u8; BLOCK_BYTES]>, BlockError> {
+pub fn contents(block: &StoredBlock) -> Result<Option<[u8; BLOCK_BYTES]>, BlockError> {
     if block.place.hash == [0; 32] {
         return Ok(None);
     }

@@ -36,7 +36,7 @@ pub mod transfer;
 pub mod watch;
 
 pub use any::migrate_tables;
-pub use any::{AnyLog, TIMEOUT, hosts, migrate, open, remove};
+pub use any::{AnyLog, TIMEOUT, hosts, kind, migrate, open, remove};
 pub use changes::{ChangeKey, ChangedBlocks, Changes};
 pub use check::{CheckReport, Damage, check, check_log};
 pub use checkpoints::AtHand;

@@ -80,7 +80,7 @@ pub(super) async fn load(
         let damaged = |what: &str| damaged(format!("block {} of space {}: {what}", place.number, place.space));
         let known = space_of(place.space).zip(u64::try_from(place.number).ok());
         let (space, number) = known.ok_or_else(|| damaged("there is no such block"))?;
-        let contents = contents(block).map_err(|what| damaged(&what))?;
+        let contents = contents(block).map_err(|what| damaged(&what.to_string()))?;
         assembly.put(space, number, contents.as_ref()).map_err(refused)
     };
     each_block((store, machine), index, put).await?;

@@ -443,7 +443,7 @@ fn check_witnesses(
             key_file: "key".into(),
             election_ms: None,
         };
-        Url::parse(&url.to_string()).map_err(wrong)?;
+        Url::parse(&url.to_string()).map_err(|error| wrong(error.to_string()))?;
     }
     Ok(())
 }

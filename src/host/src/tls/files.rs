@@ -44,8 +44,10 @@ fn read(file: &Path) -> Result<Encoded, FileError> {
     if !text.contains("-----BEGIN ") {
         return Ok(Encoded::Der(bytes));
     }
-    // Files that were joined may lack the line end between them.
-    let text = text.replace("----------BEGIN", "-----\n-----BEGIN");
+    // Files that were joined may have a BOM each, and may lack the line end between them.
+    let text = text
+        .replace('\u{feff}', "")
+        .replace("----------BEGIN", "-----\n-----BEGIN");
     Ok(Encoded::Pem(
         text.lines().flat_map(|line| [line.trim(), "\n"]).collect(),
     ))

@@ -43,7 +43,7 @@ pub fn url(nodes: &[(String, SocketAddr)], witness: Option<&(String, SocketAddr)
             fix,
         ));
     }
-    Url::parse(&url.to_string()).map_err(|what| Failure::new(Exit::Usage, what, fix))?;
+    Url::parse(&url.to_string()).map_err(|what| Failure::new(Exit::Usage, what.to_string(), fix))?;
     Ok(url.to_string())
 }
 

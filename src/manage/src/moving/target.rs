@@ -59,7 +59,7 @@ impl Target {
             return Err(usage("only the built-in store has a witness"));
         }
         let named = match named {
-            _ if url::is_postgresql(named) => url::self_contained(named).map_err(usage)?,
+            _ if url::is_postgresql(named) => url::self_contained(named).map_err(|error| usage(error.to_string()))?,
             _ if named.starts_with("sqlite:") => named.to_owned(),
             _ => return Err(usage("this is not the URL of a store")),
         };

@@ -209,11 +209,7 @@ impl Status {
     /// The kind of the node's store.
     #[must_use]
     pub fn store_kind(&self) -> StoreKind {
-        match self.store.split_once(':') {
-            Some(("etcd", _)) => StoreKind::BuiltIn,
-            Some(("sqlite", _)) => StoreKind::File,
-            _ => StoreKind::Database,
-        }
+        quorate_store::kind(&self.store)
     }
 
     /// `None`: the node has not asked the members of the built-in store yet.

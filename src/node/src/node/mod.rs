@@ -492,8 +492,6 @@ impl<L: Log + Store + Heartbeats> Node<L> {
         self.look_at_move();
         web::look(self);
         self.look_at_upgrade()?;
-        self.log
-            .write_as_before(self.replica.cluster_state().active_proposal().is_some());
         let sessions = self.log.keep_sessions(self.replica.sessions_wanted());
         if std::mem::replace(&mut self.sessions, sessions) != sessions {
             self.handle(Event::Sessions(sessions))?;

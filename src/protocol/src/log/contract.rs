@@ -168,8 +168,6 @@ pub trait Log: Send + Sync + 'static {
     fn keep_sessions(&self, _wanted: u8) -> u8 {
         1
     }
-    /// Has no effect: every version that can take over reads all appends.
-    fn write_as_before(&self, _is_needed: bool) {}
     /// A short name for the entry of the recent append `id`, if the store has sent that to `host`.
     fn stub_for(&self, _host: &str, _id: u128) -> Option<Vec<u8>> {
         None

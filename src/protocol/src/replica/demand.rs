@@ -45,7 +45,7 @@ impl Demand {
         for input in &entry.inputs {
             match input.payload {
                 Payload::Snapshot { .. } if input.id.origin == entry.author => {
-                    self.drafted_ns += std::mem::take(&mut self.replay_ns);
+                    self.drafted_ns = self.drafted_ns.saturating_add(std::mem::take(&mut self.replay_ns));
                     self.allowed_bytes = std::mem::take(&mut self.memory).allowance_bytes();
                     (self.drafted, self.occasion) = (entry.index, Occasion::None);
                     return;
@@ -63,7 +63,7 @@ impl Demand {
 
     pub fn note_applied(&mut self, applied: Applied) {
         if applied.index > self.drafted {
-            self.replay_ns += applied.ran_ns + ENTRY_NS;
+            self.replay_ns = self.replay_ns.saturating_add(applied.ran_ns).saturating_add(ENTRY_NS);
         }
     }
 
@@ -74,7 +74,7 @@ impl Demand {
     }
 
     pub fn is_replay_long(&self) -> bool {
-        self.drafted_ns + self.replay_ns > LONG_REPLAY_NS
+        self.drafted_ns.saturating_add(self.replay_ns) > LONG_REPLAY_NS
     }
 
     pub fn interval_ns(&self, cluster_state: &ClusterState) -> u64 {

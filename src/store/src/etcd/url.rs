@@ -125,11 +125,7 @@ impl Url {
     ///
     /// # Errors
     /// What is wrong, and how to write it.
-    pub fn parse(url: &str) -> Result<Url, String> {
-        Url::checked(url).map_err(|error| error.to_string())
-    }
-
-    fn checked(url: &str) -> Result<Url, UrlError> {
+    pub fn parse(url: &str) -> Result<Url, UrlError> {
         let rest = url.strip_prefix(SCHEME).ok_or(UrlError::Scheme)?;
         let (members, query) = rest.split_once('?').unwrap_or((rest, ""));
         let members = members.split(',').map(Member::parse).collect::<Result<Vec<_>, _>>()?;
@@ -206,7 +202,7 @@ mod tests {
             ("etcd://a=192.0.2.1?key_file=k&sslmode=disable", "only parameters"),
             ("etcd://a=192.0.2.1?key_file=k&election_ms=5", "100 to"),
         ] {
-            let error = Url::parse(url).unwrap_err();
+            let error = Url::parse(url).unwrap_err().to_string();
             assert!(error.contains(said), "{url}: {error}");
         }
     }

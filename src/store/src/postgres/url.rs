@@ -113,11 +113,7 @@ pub fn canonical(text: &str) -> Result<String, UrlError> {
 }
 
 /// The same with all that the environment adds, for a service that has another environment, user and host.
-pub fn self_contained(text: &str) -> Result<String, String> {
-    with_environment(text).map_err(|error| error.to_string())
-}
-
-fn with_environment(text: &str) -> Result<String, UrlError> {
+pub fn self_contained(text: &str) -> Result<String, UrlError> {
     let url = canonical(text)?;
     let given = Parameters::parse(&url)?;
     let mut all = environment::complete(given.clone())?;

@@ -22,7 +22,7 @@ mod upload;
 
 use machine::state::parts::{BLOCK_BYTES, ZERO_BLOCK};
 
-use crate::checkpoints::{BlockError, checked_contents};
+use crate::checkpoints::{BlockError, contents};
 use crate::{Place, StoredBlock};
 
 pub use local::{GROUP_BLOCKS, Local, Page, Pages, at_once};
@@ -51,7 +51,7 @@ impl Block {
 
     fn unpack(place: Place, data: Option<Vec<u8>>) -> Read {
         let stored = StoredBlock { place, data };
-        let bytes = checked_contents(&stored)?.unwrap_or([0; BLOCK_BYTES]).to_vec();
+        let bytes = contents(&stored)?.unwrap_or([0; BLOCK_BYTES]).to_vec();
         let packed = stored.data;
         Ok(Block { place, bytes, packed })
     }

@@ -303,12 +303,7 @@ impl Settings {
     }
 
     /// The checks that every packet from the world must pass before rules and flows are considered.
-    pub fn check_arrival(&self, datagram: &Datagram) -> Result<(), DropReason> {
-        self.judge_arrival(datagram).map_err(Discard::reason)
-    }
-
-    /// The same, with the exact reason.
-    pub(crate) fn judge_arrival(&self, datagram: &Datagram) -> Result<(), Discard> {
+    pub(crate) fn check_arrival(&self, datagram: &Datagram) -> Result<(), Discard> {
         if !self.is_external(datagram.destination) {
             return Err(DropReason::NotOurs.into());
         }

@@ -126,7 +126,7 @@ impl View {
     /// It would not reach the guest.
     pub fn judge(&self, packet: &[u8]) -> Result<Sender, Discard> {
         let (datagram, fragment) = Datagram::read(packet, self.settings.options().revision)?;
-        self.settings.judge_arrival(&datagram)?;
+        self.settings.check_arrival(&datagram)?;
         let mut name = name_of(&datagram, fragment);
         if datagram.payload == Payload::Rest {
             name = *self.passages.get(&name).ok_or(Discard::FragmentAlone)?;

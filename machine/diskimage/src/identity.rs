@@ -21,22 +21,11 @@ pub struct Hashes {
 }
 
 /// Hashes what `disk` holds. `keep` gets each piece that is slow to read, with its offset, a multiple of [`PIECE_BYTES`].
+/// `reached` gets the offset of each piece that is read.
 ///
 /// # Errors
 /// It cannot be read, or holds more than such a file can; or those of `keep`.
 pub fn hash(
-    disk: &dyn Contents,
-    with_blake3: bool,
-    keep: impl FnMut(u64, &[u8]) -> io::Result<()>,
-) -> io::Result<Hashes> {
-    hash_observed(disk, with_blake3, keep, &|_| ())
-}
-
-/// The same. `reached` gets the offset of each piece that is read.
-///
-/// # Errors
-/// See [`hash`].
-pub fn hash_observed(
     disk: &dyn Contents,
     with_blake3: bool,
     mut keep: impl FnMut(u64, &[u8]) -> io::Result<()>,

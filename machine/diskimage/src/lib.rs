@@ -34,7 +34,7 @@ pub use error::ImageError;
 pub use fat::{VOLUME_BYTES_MAX, volume};
 pub use format::{Backing, Format, backing, open};
 pub use format::{check_whole, flat_extent};
-pub use identity::{Hashes, PIECE_BYTES, hash, hash_observed};
+pub use identity::{Hashes, PIECE_BYTES, hash};
 pub use inspect::{BITLOCKER, efi_program, starts_windows};
 pub use inspect::{Inspection, Loader, Part, inspect};
 pub use partitions::{Partition, Table};

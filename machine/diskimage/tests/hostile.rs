@@ -79,7 +79,7 @@ fn impossible_lengths_are_refused_before_anything_is_allocated() {
     // Tables and data beyond the end are found when they are needed.
     for at in [CLUSTER, 2 * CLUSTER] {
         let disk = changed(at, &(1_u64 << 40).to_be_bytes()).unwrap();
-        assert!(disk.read(0, &mut [0; 512]).is_err() && hash(&*disk, false, |_, _| Ok(())).is_err());
+        assert!(disk.read(0, &mut [0; 512]).is_err() && hash(&*disk, false, |_, _| Ok(()), &drop).is_err());
     }
 }
 
@@ -91,7 +91,7 @@ fn a_small_file_cannot_claim_a_huge_disk() {
     vdi[384..388].copy_from_slice(&100_u32.to_le_bytes());
     vdi[368..376].copy_from_slice(&(100_u64 << 10).to_le_bytes());
     let disk = open(vec![Box::new(vdi.clone())]).unwrap();
-    let refused = hash(&*disk, false, |_, _| Ok(())).expect_err("more than the file has");
+    let refused = hash(&*disk, false, |_, _| Ok(()), &drop).expect_err("more than the file has");
     assert!(refused.to_string().contains("than its file size allows"), "{refused}");
     vdi[376..380].copy_from_slice(&(1_u32 << 31).to_le_bytes());
     assert!(open(vec![Box::new(vdi)]).is_err());
@@ -192,7 +192,7 @@ fn one_cluster_cannot_stand_for_many() {
         let table = image[2 * cluster..][..8].repeat(cluster / 8);
         image[2 * cluster..][..cluster].copy_from_slice(&table);
         let disk = open(vec![Box::new(image)]).unwrap();
-        let refused = hash(&*disk, false, |_, _| panic!("nothing is kept of it")).unwrap_err();
+        let refused = hash(&*disk, false, |_, _| panic!("nothing is kept of it"), &drop).unwrap_err();
         assert!(refused.to_string().contains("than its file size allows"), "{refused}");
     }
 }
@@ -269,7 +269,7 @@ proptest! {
                 let _ = disk.zeroes(offset);
             }
             if disk.bytes() < 1 << 20 {
-                let _ = hash(&*disk, true, |_, _| Ok(()));
+                let _ = hash(&*disk, true, |_, _| Ok(()), &drop);
             }
         }
     }

@@ -67,7 +67,7 @@ fn every_format_holds_the_same_disk() {
     let Some(folder) = folder() else { return };
     let folder = folder.path();
     let expected = raw(folder.join("disk.raw"));
-    let original = hash(&*disk(folder, &["disk.raw"]).unwrap(), true, ignore).unwrap();
+    let original = hash(&*disk(folder, &["disk.raw"]).unwrap(), true, ignore, &drop).unwrap();
     assert_eq!(original.blake3, Some(*blake3::hash(&expected).as_bytes()));
     let formats: [(&[&str], Format); 12] = [
         (&["-O", "qcow2", "-o", "compat=0.10"], Format::Qcow2),
@@ -98,7 +98,7 @@ fn every_format_holds_the_same_disk() {
             assert!(expected[offset as usize..].starts_with(piece));
             Ok(())
         };
-        assert_eq!(hash(&*other, true, keep).unwrap(), original, "{options:?}");
+        assert_eq!(hash(&*other, true, keep, &drop).unwrap(), original, "{options:?}");
         let is_packed = options
             .iter()
             .any(|option| ["-c", "subformat=streamOptimized"].contains(option));
@@ -159,8 +159,8 @@ fn an_image_reads_through_to_those_below() {
         let chain = ["top.qcow2", "middle.qcow2", base];
         let top = disk(folder, &chain).unwrap();
         assert!(contents(&*top) == raw(folder.join("expected")), "on {base}");
-        let expected = hash(&OnDisk::open(&folder.join("expected")).unwrap(), false, ignore).unwrap();
-        assert_eq!(hash(&*top, false, ignore).unwrap(), expected);
+        let expected = hash(&OnDisk::open(&folder.join("expected")).unwrap(), false, ignore, &drop).unwrap();
+        assert_eq!(hash(&*top, false, ignore, &drop).unwrap(), expected);
 
         let missing = disk(folder, &chain[..2]).err();
         assert!(matches!(missing, Some(ImageError::Based { name }) if name == base));
@@ -177,7 +177,7 @@ fn holes_cost_nothing() {
         &["qemu-img", "create", "-q", "-f", "qcow2", "empty.qcow2", "8T"],
     );
     tool(folder, &["qemu-img", "create", "-q", "-f", "raw", "empty.raw", "8T"]);
-    let identity = |name| hash(&*disk(folder, &[name]).unwrap(), false, ignore).unwrap();
+    let identity = |name| hash(&*disk(folder, &[name]).unwrap(), false, ignore, &drop).unwrap();
     assert_eq!(identity("empty.qcow2"), identity("empty.raw")); // and within the patience of a test runner
 }
 
@@ -197,7 +197,11 @@ fn a_file_that_was_cut_off_does_not_read_as_zeroes() {
         let mut image = raw(folder.join("other"));
         image.truncate(image.len() - missing);
         let disk = open(vec![Box::new(image)]).unwrap();
-        assert_eq!(hash(&*disk, false, ignore).is_ok(), is_valid, "{format} {missing}");
+        assert_eq!(
+            hash(&*disk, false, ignore, &drop).is_ok(),
+            is_valid,
+            "{format} {missing}"
+        );
     }
 }
 
@@ -225,7 +229,7 @@ fn damage_and_cuts_give_an_error_or_a_disk_that_can_be_read() {
             }
             let mut damaged = whole.clone();
             damaged[word + byte] = new;
-            if let Ok(disk) = open(vec![Box::new(damaged)]) && hash(&*disk, false, ignore).is_ok() && disk.bytes() > 0 {
+            if let Ok(disk) = open(vec![Box::new(damaged)]) && hash(&*disk, false, ignore, &drop).is_ok() && disk.bytes() > 0 {
                 prop_assert!(disk.read(disk.bytes() - 1, &mut [0]).is_ok());
             }
         });

@@ -98,11 +98,6 @@ impl Nvic {
         self.executing
     }
 
-    /// Is any exception active?
-    pub fn any_active(&self) -> bool {
-        self.active != 0
-    }
-
     /// Interrupt lines that are enabled, one bit each.
     pub fn enabled_lines(&self) -> u32 {
         (self.enabled >> FIRST_IRQ) as u32

@@ -7,7 +7,9 @@ use crate::processor::Processor;
 /// What a [`Disturbance`] makes the engine forget at some of its stops.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Flush {
+    /// The engine only stops.
     Nothing,
+    /// All translated code.
     Translations,
     /// The TLB, too. A guest that changes page tables without an invalidation may see that.
     TranslationsAndTlb,

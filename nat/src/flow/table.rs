@@ -91,12 +91,7 @@ impl Table {
         }
     }
 
-    /// The table that held `flows`; `None` if they break an invariant.
-    pub fn from_flows(flows_max: u32, seed: u64, next_id: u64, flows: Vec<Flow>) -> Option<Self> {
-        Self::new(flows_max, seed).filled(next_id, flows)
-    }
-
-    /// The same, made from this empty one.
+    /// Makes this empty table the one that held `flows`; `None` if they break an invariant.
     pub(crate) fn filled(mut self, next_id: u64, flows: Vec<Flow>) -> Option<Self> {
         if flows.len() > self.flows_max as usize {
             return None;
@@ -200,20 +195,8 @@ impl Table {
             .map(|id| self.flows.get(*id).expect("invariant 2: an index names a flow"))
     }
 
-    /// Opens a flow that the world starts under the name `world` (not in the table) with the guest at `guest`.
-    pub fn open_from_world(
-        &mut self,
-        world: Ends,
-        guest: IpAddr,
-        owner: NodeId,
-        now: AgreedTime,
-    ) -> Result<Opened, DropReason> {
-        let port = world.local.port;
-        self.open_to(world, Endpoint { address: guest, port }, Some(owner), now)
-    }
-
-    /// The same, where the guest may have another port.
-    pub(crate) fn open_to(
+    /// Opens a flow that the world starts under the name `world` (not in the table) with the guest at `local`.
+    pub(crate) fn open_from_world(
         &mut self,
         world: Ends,
         local: Endpoint,
@@ -241,20 +224,9 @@ impl Table {
         self.open(world, name, Side::World, owner, now)
     }
 
-    /// Opens a flow that the guest starts under the name `guest` (not in the table); it leaves from the address
-    /// `external`, never from a port for which `is_forwarded` says yes unless that is the guest's own port.
-    pub fn open_from_guest(
-        &mut self,
-        guest: Ends,
-        external: IpAddr,
-        is_forwarded: impl Fn(u16) -> bool,
-        now: AgreedTime,
-    ) -> Result<Opened, DropReason> {
-        self.open_at(guest, (external, Some(guest.local.port)), is_forwarded, now)
-    }
-
-    /// The same, where it leaves from `port` if that is free.
-    pub(crate) fn open_at(
+    /// Opens a flow that the guest starts under the name `guest` (not in the table); it leaves from `address`,
+    /// and from `port` if that is free. It takes no other port for which `is_forwarded` says yes.
+    pub(crate) fn open_from_guest(
         &mut self,
         guest: Ends,
         (address, port): (IpAddr, Option<u16>),

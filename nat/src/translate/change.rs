@@ -14,17 +14,11 @@ impl Nat {
     /// A port that is closed is also closed for those who have a connection. Their flows stay until they expire, and carry nothing:
     /// without one, the guest's next packet would open the way again.
     ///
-    /// # Errors
-    /// Those of [`Nat::new`].
-    pub fn changed(&self, config: Config) -> Result<Self, ConfigError> {
-        self.changed_with(config, self.settings.options().clone())
-    }
-
-    /// The same with other options, too. Datagrams of which only some fragments have passed are lost.
+    /// Datagrams of which only some fragments have passed are lost.
     ///
     /// # Errors
     /// Those of [`Nat::with`].
-    pub fn changed_with(&self, config: Config, options: Options) -> Result<Self, ConfigError> {
+    pub fn changed(&self, config: Config, options: Options) -> Result<Self, ConfigError> {
         let mut nat = Self::with(config, options)?;
         let settings = std::sync::Arc::clone(&nat.settings);
         let fits = |world: &Ends, guest: &Ends| {
@@ -90,7 +84,9 @@ mod test {
         for (change, expected) in cases {
             let mut config = config();
             change(&mut config);
-            let after = before.changed(config.clone()).unwrap();
+            let after = before
+                .changed(config.clone(), before.settings().options().clone())
+                .unwrap();
             assert_eq!(after.flows().map(|flow| flow.id).collect::<Vec<_>>(), expected);
             assert!(after.view_generation() > before.view_generation());
             assert_eq!(Nat::restore(config, &after.save()).unwrap().digest(), after.digest());
@@ -103,7 +99,7 @@ mod test {
             forward: vec![],
             ..config()
         };
-        let mut nat = busy().changed(closed).unwrap();
+        let mut nat = busy().changed(closed, busy().settings().options().clone()).unwrap();
         for (answer, next, passes) in [
             (
                 tcp((GUEST, 80), (CLIENT, 5), "SA", 9, 2, &[]),
@@ -137,7 +133,7 @@ mod test {
         let mut before = busy();
         assert_eq!(before.advance(AgreedTime(6)).len(), 1, "the first announcement");
         assert!(before.view().admits(&packet).is_err());
-        let mut after = before.changed(config).unwrap();
+        let mut after = before.changed(config, before.settings().options().clone()).unwrap();
         assert_eq!(after.advance(AgreedTime(7)).len(), 1, "and the next one at once");
         assert!(after.view().admits(&packet).is_ok());
         assert_eq!(after.inbound(&packet, NodeId(0), AgreedTime(8)).guest.len(), 1);

@@ -10,7 +10,7 @@ use crate::{Discard, NodeId, Translated};
 impl Nat {
     pub(super) fn translate_inbound(&mut self, packet: &[u8], origin: NodeId) -> Result<Translated, Discard> {
         let (datagram, fragment) = Datagram::read(packet, self.revision())?;
-        self.settings.judge_arrival(&datagram)?;
+        self.settings.check_arrival(&datagram)?;
         self.deliver(packet, (datagram, fragment), Some(origin))
     }
 
@@ -106,7 +106,7 @@ impl Nat {
                     port: self.settings.guest_port(name)?,
                     address: self.chosen.guest_for(name.local.address, &self.settings),
                 };
-                let opened = self.table.open_to(*name, guest, origin, self.now)?;
+                let opened = self.table.open_from_world(*name, guest, origin, self.now)?;
                 self.counters.displaced += u64::from(opened.displaced);
                 opened.id
             }

@@ -196,7 +196,7 @@ impl Nat {
                     Some(opened) => opened,
                     None => self
                         .table
-                        .open_at(*name, settings.outside(name), is_forwarded, self.now)?,
+                        .open_from_guest(*name, settings.outside(name), is_forwarded, self.now)?,
                 };
                 self.counters.displaced += u64::from(opened.displaced);
                 opened.id

@@ -28,7 +28,7 @@ impl Nat {
 
     fn begin_proxied(&mut self, packet: &[u8], mss: u16, origin: NodeId) -> Result<Translated, Discard> {
         let datagram = Datagram::parse(packet)?;
-        self.settings.judge_arrival(&datagram)?;
+        self.settings.check_arrival(&datagram)?;
         let (Payload::Tcp(segment), Some(tuple)) = (&datagram.payload, datagram.tuple()) else {
             return Err(DropReason::Protocol.into());
         };

@@ -52,7 +52,7 @@ impl From<GuestError> for Failure {
                 Exit::Temporary,
                 "stop other programs, raise this process's limit (ulimit -v), or reduce the guest's memory (guest.ram_mb)",
             ),
-            GuestError::Outline(error) => (Exit::Config, error.fix()),
+            GuestError::DeviceConfig(error) => (Exit::Config, error.fix()),
             GuestError::Network(_) => (Exit::Config, "correct [network] in cluster.toml"),
             GuestError::Machine(DefinitionError::Translation) => (
                 Exit::Permission,
@@ -78,7 +78,7 @@ impl From<LoadError> for Failure {
     fn from(error: LoadError) -> Failure {
         let what = error.to_string();
         match error {
-            LoadError::Guest { error, .. } if error.lacks_memory() || matches!(error, GuestError::Outline(_)) => {
+            LoadError::Guest { error, .. } if error.lacks_memory() || matches!(error, GuestError::DeviceConfig(_)) => {
                 let cause = Failure::from(error);
                 Failure::new(cause.exit, what, cause.fix())
             }

@@ -42,7 +42,6 @@ const SMBIOS_KEYS: [&str; 6] = ["manufacturer", "product", "version", "serial", 
 
 /// A machine. All its texts may be a stranger's.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Description {
     /// Its memory in MiB.
     pub ram_mb: Option<u64>,
@@ -70,7 +69,6 @@ pub struct Description {
 
 /// A disk, or a CD in its drive.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Drive {
     /// Where its image may be; the first is how the description says it. An empty disk has none.
     pub files: Vec<String>,
@@ -96,7 +94,6 @@ pub struct Drive {
 
 /// What a drive is attached to.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Controller {
     /// The description does not say.
     #[default]
@@ -113,7 +110,6 @@ pub enum Controller {
 
 /// A NIC.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Nic {
     /// Its MAC address.
     pub mac: Option<[u8; 6]>,

@@ -76,8 +76,6 @@ pub const FIFO_INT_RESET: u32 = 0x4800_0000;
 pub const HW_CFG_RESET: u32 = 0x0005_0004;
 /// HW_CFG: soft reset, clears itself.
 pub const HW_CFG_SOFT_RESET: u32 = 1 << 0;
-/// HW_CFG: set on a 32-bit bus; read only.
-pub const HW_CFG_BUS_32: u32 = 1 << 2;
 /// HW_CFG: threshold mode, store and forward, TX_FIF_SZ, threshold.
 pub const HW_CFG_WRITABLE: u32 = 0x003f_3000;
 /// PMT_CTRL: the chip is awake. Always set: there is no power saving.

@@ -95,7 +95,7 @@ pub fn call(nat: &mut Nat, step: &Step, now: AgreedTime) -> String {
         Step::Out(frame) => nat.outbound(frame, now),
         Step::Advance => return format!("{:?}", nat.advance(now)),
         Step::Change(config) => {
-            *nat = nat.changed(config.clone()).unwrap();
+            *nat = nat.changed(config.clone(), nat.settings().options().clone()).unwrap();
             Translated::default()
         }
     };

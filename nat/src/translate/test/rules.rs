@@ -63,9 +63,7 @@ fn a_client_outside_the_allowed_networks_is_refused_also_when_it_has_a_flow() {
     );
     assert_eq!(nat.view().judge(&over_ipv6), Err(Discard::SourceNotAllowed));
     inbound(&mut nat, &question, seconds(1)).unwrap();
-    let mut nat = nat
-        .changed_with(config(), options(&["udp/161 from 192.0.2.0/24"]))
-        .unwrap();
+    let mut nat = nat.changed(config(), options(&["udp/161 from 192.0.2.0/24"])).unwrap();
     assert_eq!(nat.view().judge(&question), Err(Discard::SourceNotAllowed));
     assert!(inbound(&mut nat, &question, seconds(1)).is_err());
     assert!(outbound(&mut nat, &udp((GUEST, 161), (CLIENT, 5), &[]), seconds(1)).is_err());
@@ -144,7 +142,13 @@ fn rfc_4787_req_9_the_guest_reaches_its_own_external_address() {
     );
     let refusal = comes_back(tcp((GUEST, 4000), (SHARED, 23), "S", 1, 0, &[]));
     assert_eq!(refusal[20..22], [3, 3], "port unreachable");
-    assert_eq!(nat.changed(config()).unwrap().flows().count(), nat.flows().count());
+    assert_eq!(
+        nat.changed(config(), nat.settings().options().clone())
+            .unwrap()
+            .flows()
+            .count(),
+        nat.flows().count()
+    );
 }
 
 #[test]

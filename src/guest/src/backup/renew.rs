@@ -19,7 +19,6 @@ use crate::state::{Guest, GuestAssembly, GuestError};
 
 /// Why a backup does not begin a new log.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum RenewError {
     /// The backup, or the store.
     #[error(transparent)]

@@ -128,7 +128,7 @@ async fn at_hand(store: &impl Store) -> Result<Vec<Header>, LogError> {
 
 /// Whether the settings are at fault, and no damage: a newer checkpoint has already asked for something that they lack.
 fn is_of_settings(error: &GuestError, newer: &BTreeMap<Index, LoadError>) -> bool {
-    let lacks = |error: &GuestError| matches!(error, GuestError::Outline(_));
+    let lacks = |error: &GuestError| matches!(error, GuestError::DeviceConfig(_));
     let mut newer = newer.values();
     lacks(error) && newer.any(|other| matches!(other, LoadError::Guest { error, .. } if lacks(error)))
 }
@@ -242,10 +242,10 @@ pub async fn cluster_state(store: &impl Store, index: Index) -> Result<ClusterSt
     Guest::cluster_state_in(&description).map_err(|error| LoadError::Guest { index, error })
 }
 
-pub async fn roll(store: &impl Store, index: Index) -> Result<ClusterState, LoadError> {
-    cluster_state(store, index).await
-}
-
+/// The header and the description of the checkpoint at `index`.
+///
+/// # Errors
+/// The checkpoint is missing or damaged, or the database is away.
 pub async fn described(store: &impl Store, index: Index) -> Result<(Header, Vec<u8>), LoadError> {
     let damaged = |what: String| LoadError::Damaged { index, what };
     let header = store.header(index).await?;

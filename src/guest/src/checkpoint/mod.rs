@@ -33,7 +33,3 @@ pub(crate) use quorate_store::transfer::ZSTD_LEVEL;
 pub use vouch::Trust;
 pub use write::{cannot_follow, confirm_copies};
 pub use write::{is_base_lost, is_lost, retire, store_at_pace, store_draft};
-
-// Names of release 0.2.0.
-pub use Draft as Snapshot;
-pub use store_draft as store_snapshot;

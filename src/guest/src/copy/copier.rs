@@ -69,10 +69,6 @@ pub struct Keeping {
     copy: Arc<LocalCopy>,
 }
 
-// Release 0.2.0 offered both.
-impl std::panic::UnwindSafe for Keeping {}
-impl std::panic::RefUnwindSafe for Keeping {}
-
 impl Keeping {
     /// See [`Journal::append`].
     pub fn runs(&self, entry: &Entry) {
@@ -94,22 +90,10 @@ impl Keeping {
 
 impl Copier {
     /// Starts the thread, for a node that starts after `start` as this `incarnation`. `begin` runs on it first.
+    /// If the copy `is_listed`, the store lists its checkpoints, and has no blocks itself.
     ///
     /// # Errors
     /// The journal cannot be written, or the host cannot make a thread.
-    pub fn start(
-        copy: Arc<LocalCopy>,
-        (start, incarnation): (&Entry, u64),
-        source: Source,
-        begin: fn(),
-    ) -> io::Result<Copier> {
-        Copier::start_as(copy, (start, incarnation), (source, None, false), begin)
-    }
-
-    /// The same for a copy that `is_listed`: the store lists its checkpoints, and has no blocks itself.
-    ///
-    /// # Errors
-    /// See [`Copier::start`].
     pub fn start_as(
         copy: Arc<LocalCopy>,
         (start, incarnation): (&Entry, u64),

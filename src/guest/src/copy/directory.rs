@@ -320,6 +320,7 @@ impl Directory {
         })
     }
 
+    /// What is known to be damaged on this host.
     #[must_use]
     pub fn notes(&self) -> Notes {
         Notes::beside(&self.0)

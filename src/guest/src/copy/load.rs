@@ -155,7 +155,7 @@ impl<S: Changes + Log, G: Built, B: Builder<Guest = G>> Loader<'_, S, B> {
                     warn!(%error, "verifying the node's whole copy")
                 }
                 Err(LoadError::Guest { index, error })
-                    if error.lacks_memory() || matches!(error, GuestError::Outline(_)) =>
+                    if error.lacks_memory() || matches!(error, GuestError::DeviceConfig(_)) =>
                 {
                     return Err(LoadError::Guest { index, error });
                 }

@@ -191,7 +191,7 @@ fn survey(
         }
     };
     let meter = progress::begin("reading", &disk.image);
-    let Hashes { identity, blake3 } = diskimage::hash_observed(contents, disk.blake3.is_some(), keep, &meter)?;
+    let Hashes { identity, blake3 } = diskimage::hash(contents, disk.blake3.is_some(), keep, &meter)?;
     let survey = Survey {
         identity,
         blake3,

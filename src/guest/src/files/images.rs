@@ -247,10 +247,6 @@ impl GuestFiles {
         }
     }
 
-    pub fn outline(&self, cluster: &Cluster, known: Option<&DeviceConfig>) -> DeviceConfig {
-        self.device_config(cluster, known)
-    }
-
     /// The machine that the settings describe, in the log that `genesis` begins. What it has at a moment of this log, the log says.
     #[must_use]
     pub fn definition(&self, cluster: &Cluster, genesis: &Entry) -> Definition {

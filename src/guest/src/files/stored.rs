@@ -88,7 +88,7 @@ impl GuestFile {
             meter(all.at / 2);
         }
         let is_plain = version == 1 || bytes <= PLAIN_BYTES_MAX;
-        let hashes = diskimage::hash_observed(&all.file, is_plain, |_, _| Ok(()), &|at| meter((bytes + at) / 2))?;
+        let hashes = diskimage::hash(&all.file, is_plain, |_, _| Ok(()), &|at| meter((bytes + at) / 2))?;
         Ok(GuestFile {
             path: path.to_owned(),
             name: path.file_name().unwrap_or_default().to_string_lossy().into_owned(),

@@ -28,15 +28,37 @@ enum Entry {
 
 /// What an appliance has, and the machine does not.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Difference {
-    Memory { wanted_mb: u64, ram_mb: u64 },
-    Cpus { wanted: u64, cpus: u64 },
-    Nics { wanted: usize, nics: Option<usize> },
+    /// More memory than the board takes.
+    Memory {
+        /// The appliance's memory.
+        wanted_mb: u64,
+        /// The machine's memory.
+        ram_mb: u64,
+    },
+    /// More vCPUs than the board takes.
+    Cpus {
+        /// The appliance's vCPUs.
+        wanted: u64,
+        /// The machine's vCPUs.
+        cpus: u64,
+    },
+    /// Further NICs.
+    Nics {
+        /// The appliance's NICs.
+        wanted: usize,
+        /// The machine's NICs, if their number is known.
+        nics: Option<usize>,
+    },
+    /// The MAC addresses of further NICs.
     Macs(Vec<String>),
+    /// A real-time clock in local time.
     LocalTime,
+    /// A BIOS, although its disk boots only with UEFI.
     Bios,
+    /// Other models of these devices.
     Devices(Vec<String>),
+    /// These parts, which the board lacks.
     Parts(Vec<String>),
 }
 

@@ -34,12 +34,6 @@ use crate::checkpoint::LoadError;
 use crate::settings::ConfigError;
 use crate::state::GuestError;
 
-// Names of release 0.1.0.
-pub use Seeker as Traveller;
-
-// Names of release 0.2.0.
-pub use ReplayObserver as Witness;
-
 #[cfg(test)]
 mod test;
 

@@ -30,7 +30,7 @@ pub(super) fn read_kept<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T
     };
     let value = bytes.strip_prefix(&[FORMAT]).and_then(|rest| {
         let (value, hash) = postcard::take_from_bytes(rest).ok()?;
-        // Release 0.3.0 writes no hash, and ignores it.
+        // Files of release 0.3.0 have no hash.
         (hash.is_empty() || blake3::hash(&bytes[..bytes.len() - hash.len()]) == *hash).then_some(value)
     });
     let damaged = || io::Error::other("it is damaged, or from a later version");

@@ -20,6 +20,7 @@ pub const LOCAL_KEYS: [&str; 3] = ["machine", "store", "key_file"];
 /// Keys of `[guest]` that name a file.
 const FILES: [&str; 6] = ["firmware", "vga_bios", "kernel", "initramfs", "saved", "cdrom"];
 const BY_HASH: &str = "blake3:";
+/// The key with the signature by which root has approved the settings.
 pub const APPROVAL: &str = "approval";
 pub(super) const WITNESSES: &str = "witnesses";
 pub(super) const REVISION: &str = "revision";

@@ -172,18 +172,10 @@ impl Guest {
         Some(device_configs.due.as_ref().unwrap_or(&device_configs.present))
     }
 
-    pub fn outline(&self) -> Option<&DeviceConfig> {
-        self.device_config()
-    }
-
     /// The disks and cards that its machine has now.
     #[must_use]
     pub fn present_device_config(&self) -> Option<&DeviceConfig> {
         Some(&self.changes.as_ref()?.device_configs.present)
-    }
-
-    pub fn present_outline(&self) -> Option<&DeviceConfig> {
-        self.present_device_config()
     }
 
     /// What the settings of this host say instead, if that differs from [`Guest::device_config`].
@@ -208,12 +200,6 @@ impl Guest {
         };
         let tried = device_configs.tried.as_ref();
         tried.is_none_or(|tried| DeviceConfig::decode(tried).is_ok_and(is_right))
-    }
-
-    /// The former name of [`Self::agrees_to_proposal`].
-    #[must_use]
-    pub fn agrees_to_trial(&self) -> bool {
-        self.agrees_to_proposal()
     }
 
     /// Whether the next entry makes the machine anew. Only then does [`Guest::resupply`] read a definition's `boot`.

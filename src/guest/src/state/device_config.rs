@@ -20,7 +20,7 @@ use super::extension::Extension;
 use super::nic::{Nic, PortSince};
 
 /// The first byte of an encoded outline; postcard follows. Only the second format has [`NetworkConfig::Translated`]. The first one
-/// is written where that is enough, so that the program of the first release still reads it.
+/// is written where that is enough, because digests of stored logs cover these bytes.
 const FORMAT: u8 = 2;
 const FORMAT_FIRST: u8 = 1;
 /// That of NICs with ports. A PC then has the second revision of its processor.

@@ -28,7 +28,7 @@ pub enum GuestError {
     },
     /// The settings lack something that the log says it has.
     #[error(transparent)]
-    Outline(#[from] DeviceConfigError),
+    DeviceConfig(#[from] DeviceConfigError),
     /// Another version described it.
     #[error("the saved guest is not in a format that this program reads ({FORMATS:?})")]
     Format,

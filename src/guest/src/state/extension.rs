@@ -1,4 +1,4 @@
-//! The part of a [`DeviceConfig`] that needs a program of release 0.5.0 or later.
+//! The part of a [`DeviceConfig`] that only its fourth format has.
 
 use machine::Revision;
 use serde::{Deserialize, Serialize};

@@ -58,10 +58,6 @@ pub use stopped::Care;
 pub use stopped::Stopped;
 pub use supervisor::{AgentView, FileSystem, GuestView, Restart, TRIM, Trimmed, fuzz_answers};
 
-// Names of release 0.1.0.
-pub use DeviceConfig as Outline;
-pub use DeviceConfigError as OutlineError;
-
 /// Every node votes on the digest of its state once in this much agreed time, in nanoseconds.
 pub const VOTE_EVERY_NS: u64 = 1_000_000_000;
 
@@ -458,10 +454,6 @@ impl Guest {
     #[must_use]
     pub fn cluster_state(&self) -> &ClusterState {
         &self.cluster_state
-    }
-
-    pub fn roll(&self) -> &ClusterState {
-        self.cluster_state()
     }
 
     /// What differs from `other` besides machine and log: of what is for people.

@@ -102,7 +102,7 @@ impl Networks {
             if let (Network::Nat(nat), Some((config, options)), true) =
                 (&mut new.network, after.translation(), before != after)
             {
-                **nat = nat.changed_with(config.clone(), options.clone())?;
+                **nat = nat.changed(config.clone(), options.clone())?;
             }
         }
         Ok(networks)

@@ -241,10 +241,6 @@ impl Guest {
         Ok(read(description)?.device_configs.map(|it| it.present().clone()))
     }
 
-    pub fn roll_in(description: &[u8]) -> Result<ClusterState, GuestError> {
-        Self::cluster_state_in(description)
-    }
-
     /// The version that goes on from a description, whatever its format is.
     ///
     /// # Errors

@@ -31,14 +31,10 @@ pub fn name(machine: &str, node: &str, index: Index) -> String {
 
 /// Stores `draft`, the whole state of an evicted node, unless the database already contains evidence: a node that
 /// restarts after its eviction has a correct state but is still evicted.
+/// It pauses between its statements only if the store `is_shared` with the log.
 ///
 /// # Errors
 /// The database.
-pub async fn keep(url: &str, name: &str, me: NodeId, draft: &Draft) -> Result<(), LogError> {
-    keep_at_pace(url, name, (me, draft), true).await
-}
-
-/// The same. It pauses between its statements only if the store `is_shared` with the log.
 pub async fn keep_at_pace(
     url: &str,
     name: &str,

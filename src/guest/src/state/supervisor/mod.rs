@@ -4,7 +4,7 @@
 //! nodes act at the same instruction, and a pause trips nothing.
 //!
 //! Invariant: it acts on the machine only if it is [replicated](Supervisor::is_replicated). Otherwise it just watches, is neither saved
-//! nor digested, and forgets what it knows when a node restarts. So earlier releases read the checkpoints of their machines.
+//! nor digested, and forgets what it knows when a node restarts. So the digests of stored logs without a supervisor stay valid.
 
 mod agent;
 mod check;

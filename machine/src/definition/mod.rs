@@ -1,6 +1,8 @@
 //! What a machine is made of. `build` checks a definition, and makes the machine's parts and digests from it.
 
 mod build;
+#[cfg(test)]
+mod test;
 
 pub use build::DefinitionError;
 pub(crate) use build::{BootDigest, board, check, check_devices, load};

@@ -47,6 +47,59 @@ fn what_version_1_lacks_implies_version_2_and_is_fixed_while_the_guest_runs() {
     assert_eq!(with_virtio.unwrap().fixed_digest(&[]), digests[1]);
 }
 
+/// The first entry of a log holds this digest.
+#[test]
+fn the_settings_of_every_hardware_version_keep_their_digest() {
+    let disk = "disk = [{ size_mb = 9 }]";
+    let third = "disk = [{ size_mb = 9 }]\nrng = false\nrtc_offset = '-03:30'\nboot_loader = 'a.efi'";
+    let fourth = "disk = [{ size_mb = 9, bus = 'virtio-scsi', serial = 'x' }]\nsmbios.sku = '5%'";
+    let pinned = [
+        (
+            1,
+            disk,
+            "db791f1078f1d9b045dc706c755b5f5015083a9b21924ddbbeac201d5daf8146",
+        ),
+        (
+            2,
+            disk,
+            "393928cd8228c154be6de15e36a5f3f116275d9582186712fc0f7a963d4a8bcb",
+        ),
+        (
+            3,
+            disk,
+            "0187f58a0742825b6bac97781546c6eff21501b8799de6c419da8fbb84ca2f28",
+        ),
+        (
+            4,
+            disk,
+            "7a031cb6d60c52ed3b1cb246b7df8bcace05e02b462ccdd2663eb79a3977bd9a",
+        ),
+        (
+            3,
+            third,
+            "a2463c6da9ef83d7987c9305b8fe6648f0b3e856353ba1c32a32d5848d669641",
+        ),
+        (
+            4,
+            fourth,
+            "4913801395568347c945e4c824e1e4ab0435fcd98e78b988daef4d02b901f938",
+        ),
+    ];
+    for (version, keys, digest) in pinned {
+        let uuid = if version > 1 {
+            "uuid = '05050505-0505-0505-0505-050505050505'"
+        } else {
+            ""
+        };
+        let guest = format!("hardware = {version}\nram_mb = 64\nmac = '02:00:00:00:00:01'\n{uuid}\n{keys}");
+        assert_eq!(
+            hex::encode(pc(&guest, "").unwrap().digest(&[]).digest),
+            digest,
+            "{guest}"
+        );
+    }
+}
+
 #[test]
 fn a_fork_keeps_the_devices_and_the_uuid() {
     let guest =

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use crate::cpu::x86_64::CpuModel;
 use crate::screen::Screens;
+use crate::{Capability, HardwareVersion};
 use serde::{Deserialize, Serialize};
 
 /// A count of executed guest instructions. On `virt-arm64`, an event for which hosts need long counts as several, the same number
@@ -256,12 +257,18 @@ pub struct BoardOptions {
     /// The firmware tries the disks of these numbers first, in this order. Digests have it apart from the other options.
     #[serde(skip)]
     pub boot_order: [Option<u8>; 4],
-    /// A PC has hardware version 2 or 3; `None`: version 1. Digests have it apart from the other options.
+    /// A PC with [`Capability::Chipset`]; `None`: hardware version 1. Digests have it apart from the other options.
     #[serde(skip)]
     pub pc: Option<Pc>,
 }
 
 impl BoardOptions {
+    /// The machine's hardware version.
+    #[must_use]
+    pub fn version(self) -> HardwareVersion {
+        self.pc.map_or(HardwareVersion::V1, |pc| pc.version)
+    }
+
     /// The screen, if it is a VGA.
     pub(crate) fn vga(self) -> Option<Screens> {
         self.screens
@@ -269,9 +276,11 @@ impl BoardOptions {
     }
 }
 
-/// What hardware version 2 of `pc-x86-64` leaves open. In each set, bit n is the disk or NIC of that number; the others are virtio.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// A `pc-x86-64` with [`Capability::Chipset`]. In each set, bit n is the disk or NIC of that number; the others are virtio.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pc {
+    /// Its hardware version, which is not the first.
+    pub version: HardwareVersion,
     /// The model of its vCPUs.
     pub cpu: CpuModel,
     /// The disks that are SATA disks, each behind an AHCI controller.
@@ -287,6 +296,26 @@ pub struct Pc {
 impl Pc {
     /// The most RAM, with all that can be plugged.
     pub const RAM_BYTES_MAX: u64 = 64 << 30;
+
+    /// A PC of this `version` with only virtio devices.
+    #[must_use]
+    pub fn of(version: HardwareVersion) -> Pc {
+        Pc {
+            version,
+            cpu: CpuModel::default(),
+            ahci: 0,
+            cdroms: 0,
+            e1000: 0,
+            uuid: [0; 16],
+        }
+    }
+}
+
+/// The first version with a chipset.
+impl Default for Pc {
+    fn default() -> Pc {
+        Pc::of(Capability::Chipset.since())
+    }
 }
 
 /// How drivers reach a virtio device.

@@ -1,5 +1,6 @@
 //! Inspects a machine between two entries: registers by name, memory, disks. Nothing here changes the machine.
 
+use crate::Capability;
 use crate::board::Kind;
 use crate::core::Core;
 use crate::cpu::{GuestMemory, KNOWN_CODE_BASE, MemoryBlock, NoMemory};
@@ -53,9 +54,9 @@ impl Machine {
         named
     }
 
-    /// Whether it has the guest agent's port, and a real-time clock that follows [`Machine::set_real_time`].
-    pub fn is_version_4(&self) -> bool {
-        self.defined.definition.is_version_4()
+    /// Whether its hardware version has `capability`.
+    pub fn has(&self, capability: Capability) -> bool {
+        self.defined.definition.has(capability)
     }
 
     /// Whether a guest that boots finds a date.

@@ -7,8 +7,8 @@
 //! The parts, from the outside in: [`Machine`] runs entries and [`state`] saves machines; `system` connects the CPU with
 //! [`bus`] and [`devices`]; `core` contains the parts around the CPU, from [`cortexm`], [`arm64`] or [`x86`]; [`cpu`] executes
 //! instructions and contains all FFI; [`disk`] contains the disks' contents, `ram` the memory, `time` the arithmetic of
-//! agreed time, [`board`] the tables, [`boot`] the initial memory contents, and `failure` handles panics. [`strict`] is
-//! another CPU, which has no state of its own: the reference. `smp` runs several processors.
+//! agreed time, [`board`] the tables, `hardware` the capabilities of each hardware version, [`boot`] the initial memory contents, and
+//! `failure` handles panics. [`strict`] is another CPU, which has no state of its own: the reference. `smp` runs several processors.
 //!
 //! Two machines that execute the same entries are equal, bit for bit:
 //! ```
@@ -59,6 +59,7 @@ pub mod devices;
 mod digest;
 pub mod disk;
 mod failure;
+mod hardware;
 mod host_files;
 mod inspect;
 mod machine;
@@ -75,7 +76,6 @@ pub mod state;
 pub mod strict;
 mod system;
 mod time;
-mod version_3;
 pub mod x86;
 
 pub use contract::*;
@@ -85,6 +85,8 @@ pub use cpu::{CPUS_MAX, ENGINE_ID, fastest_model, host_direct_level, host_lacks_
 pub use definition::{Definition, DefinitionError};
 pub use digest::Digest;
 pub use failure::{FAILURE_CHARS_MAX, caught};
+pub use hardware::PcChoices as Version3;
+pub use hardware::{AGENT_PORT, Capability, HardwareVersion, PcChoices};
 pub use host_files::open_host_files;
 pub use machine::{Counters, Machine};
 pub use machine::{Disturbance, Flush};
@@ -96,4 +98,3 @@ pub use snapshots::{SNAPSHOTS_MAX, SnapshotInfo};
 pub use state::StateError;
 pub use system::Trace;
 pub use time::TIME_MAX;
-pub use version_3::{AGENT_PORT, Version3};

@@ -20,6 +20,7 @@ mod generation;
 
 pub use disturbance::{Disturbance, Flush};
 
+use crate::Capability;
 use crate::Definition;
 use crate::arm64;
 use crate::arm64::cores::Cores;
@@ -111,13 +112,12 @@ impl Machine {
                     several(Group::new(all.into_iter().map(Vcpu::Arm64)))
                 }
                 Architecture::CortexA53 => Processor::CortexA53(CortexA53::new(memory, &regions, mib)),
-                Architecture::X86_64 if definition.options.pc.is_some() => {
-                    let model = definition.options.pc.unwrap_or_default().cpu;
-                    let mut all = X86_64::with_chipset(model, count, memory, &regions, mib);
-                    if definition.is_version_3() {
+                Architecture::X86_64 if let Some(pc) = definition.options.pc => {
+                    let mut all = X86_64::with_chipset(pc.cpu, count, memory, &regions, mib);
+                    if definition.has(Capability::Hypervisor) {
                         all.iter().for_each(X86_64::hook_hypervisor);
                     }
-                    if definition.is_version_4() {
+                    if definition.has(Capability::Aes) {
                         all.iter().for_each(X86_64::add_aes);
                     }
                     match count {
@@ -158,11 +158,13 @@ impl Machine {
         cpu.filled().expect("nothing is known at power on");
         let span = Span::new(definition.start, Grant::default());
         let core = match definition.options.cpus {
-            cpus if definition.options.pc.is_some() => {
+            cpus if definition.has(Capability::Chipset) => {
                 let mut chipset = Chipset::new(cpus.unwrap_or_default(), definition.start);
-                let is_version_4 = definition.is_version_4();
-                chipset.hypervisor = definition.is_version_3().then(|| Hypervisor::new(is_version_4));
-                chipset.generation = is_version_4.then(|| Generation::first(&definition.seed));
+                let hypervisor = || Hypervisor::new(definition.has(Capability::ReferenceTsc));
+                chipset.hypervisor = definition.has(Capability::Hypervisor).then(hypervisor);
+                chipset.generation = definition
+                    .has(Capability::GenerationId)
+                    .then(|| Generation::first(&definition.seed));
                 Core::Pc(Box::new(chipset))
             }
             Some(cpus) => Core::Several(Box::new(Cores::new(cpus, definition.start))),
@@ -334,10 +336,10 @@ impl Machine {
         self.system.trace = trace;
     }
 
-    /// Real time is `ahead_ns` ahead of agreed time, which the real-time clock of hardware version 4 shows. That is no part of the
+    /// Real time is `ahead_ns` ahead of agreed time, which a PC with [`Capability::RealTime`] shows. That is no part of the
     /// machine's state, so call this before each entry.
     pub fn set_real_time(&mut self, ahead_ns: i64) {
-        if self.defined.definition.is_version_4() {
+        if self.has(Capability::RealTime) {
             self.system
                 .bus
                 .set_clock_lead((ahead_ns / 500_000_000 + 1).div_euclid(2));

@@ -1,5 +1,7 @@
 //! The revision of a PC's processor. All compute the same results, but count them differently, so all nodes must have the same one.
 
+use crate::{Capability, HardwareVersion};
+
 /// What a PC's processor counts, and when it reads its page tables. Other boards have only the first.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Revision {
@@ -16,10 +18,10 @@ pub enum Revision {
 }
 
 impl Revision {
-    /// That of a new log, whose PC `is_version_4` or of an earlier hardware version.
+    /// That of a new log, whose machine has this hardware `version`.
     #[must_use]
-    pub fn of_new(is_version_4: bool) -> Revision {
-        if is_version_4 {
+    pub fn of_new(version: HardwareVersion) -> Revision {
+        if version.has(Capability::ThirdRevision) {
             Revision::Third
         } else {
             Revision::Second

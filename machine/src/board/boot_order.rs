@@ -2,12 +2,11 @@
 
 use super::slots::Occupant;
 use super::{Architecture, Board, Kind};
-use crate::Definition;
-use crate::Version3;
 use crate::devices::fw_cfg::Items;
 use crate::devices::pci::{FIRST_DEVICE, ecam};
+use crate::{Capability, Definition, PcChoices};
 
-const CD_DRIVE: usize = Version3::CD_DRIVE as usize;
+const CD_DRIVE: usize = PcChoices::CD_DRIVE as usize;
 
 /// `items` with the boot order of `definition`, if it has one. UEFI forgets disks that are not listed, so the others follow.
 pub(super) fn with_boot_order(items: Items, board: &Board, definition: &Definition) -> Items {
@@ -17,7 +16,7 @@ pub(super) fn with_boot_order(items: Items, board: &Board, definition: &Definiti
     let is_bios_with_ahci =
         definition.options.pc.is_some_and(|pc| pc.ahci != 0) && super::firmware_variables(definition).is_none();
     // By itself, UEFI would start a CD that somebody has left in the built-in drive.
-    if order.is_empty() && !is_bios_with_ahci && !definition.is_version_3() {
+    if order.is_empty() && !is_bios_with_ahci && !definition.has(Capability::BuiltInCdDrive) {
         return items;
     }
     let disks = definition.disks.len();

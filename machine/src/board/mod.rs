@@ -30,7 +30,7 @@ use crate::devices::virtio::empty::Empty;
 use crate::devices::virtio::{Pci, mem};
 use crate::devices::zero::Zero;
 use crate::x86::chipset;
-use crate::{BoardOptions, Boot, Screens, Transport};
+use crate::{BoardOptions, Boot, Capability, HardwareVersion, Screens, Transport};
 
 use std::ops::RangeInclusive;
 
@@ -54,8 +54,8 @@ pub const BOARDS: [&Board; 3] = [&mps2_an385::BOARD, &virt_arm64::BOARD, &pc_x86
 pub struct Board {
     /// Its name in [`crate::Definition::board`].
     pub name: &'static str,
-    /// Its hardware version; see [`Board::with`].
-    pub version: u8,
+    /// The first hardware version that has this table; see [`Board::with`].
+    pub version: HardwareVersion,
     /// Its processor.
     pub architecture: Architecture,
     /// Memory, ascending, without overlaps; the last block is RAM, in its default size.
@@ -217,10 +217,10 @@ impl Board {
             .find(|board| name.split(',').next() == Some(board.name))
     }
 
-    /// The hardware version of it that a machine with these options has. Version 3 has the table of version 2.
+    /// Its table for a machine with these options. All PCs with a chipset have the same one.
     pub fn with(&'static self, options: BoardOptions) -> &'static Board {
-        match (self.architecture, options.pc) {
-            (Architecture::X86_64, Some(_)) => &pc_version_2::BOARD,
+        match self.architecture {
+            Architecture::X86_64 if options.version().has(Capability::Chipset) => &pc_version_2::BOARD,
             _ => self,
         }
     }
@@ -240,7 +240,7 @@ impl Board {
     pub fn cpus_max(&self) -> u8 {
         match self.architecture {
             Architecture::CortexA53 => crate::CPUS_MAX,
-            Architecture::X86_64 if self.version > 1 => crate::CPUS_MAX,
+            Architecture::X86_64 if self.version.has(Capability::SeveralCpus) => crate::CPUS_MAX,
             Architecture::CortexM0 | Architecture::X86_64 => 1,
         }
     }
@@ -301,7 +301,7 @@ impl Board {
     /// The memory that can be plugged while the guest runs. No memory map has it. The board takes `definition`.
     pub(crate) fn pluggable(&self, definition: &Definition) -> Option<mem::Layout> {
         Some(mem::Layout {
-            base: if self.version > 1 {
+            base: if self.version.has(Capability::LargeMemory) {
                 HIGH_PLUGGABLE_BASE
             } else {
                 PLUGGABLE_BASE
@@ -333,8 +333,10 @@ impl Board {
                 bytes: device.bytes,
             },
         });
-        if definition.options.pc.is_some() {
-            let generation = definition.is_version_4().then_some(acpi::generation::REGISTERS);
+        if definition.has(Capability::Chipset) {
+            let generation = definition
+                .has(Capability::GenerationId)
+                .then_some(acpi::generation::REGISTERS);
             return devices.chain(chipset::REGIONS).chain(generation).collect();
         }
         devices
@@ -405,8 +407,8 @@ impl Kind {
             Kind::Flash if matches!(definition.boot, Boot::Firmware(_)) => Box::new(Flash::new()),
             Kind::FirmwareFlash => match firmware_variables(definition) {
                 Some(region) => {
-                    let loader = definition.version_3.as_ref().and_then(|it| it.boot_loader.clone());
-                    Box::new(FirmwareFlash::starting(region.bytes as u32, loader.as_deref()))
+                    let loader = definition.choices().boot_loader.as_deref();
+                    Box::new(FirmwareFlash::starting(region.bytes as u32, loader))
                 }
                 None => Box::new(Zero),
             },
@@ -419,10 +421,10 @@ impl Kind {
             }
             Kind::Flash | Kind::Zero => Box::new(Zero),
             Kind::Pit => Box::new(Pit::new()),
-            Kind::Ns16550 { .. } if definition.is_version_3() => Box::new(Ns16550::with_overrun()),
+            Kind::Ns16550 { .. } if definition.has(Capability::UartOverrun) => Box::new(Ns16550::with_overrun()),
             Kind::Ns16550 { .. } => Box::new(Ns16550::new()),
             Kind::Cmos => {
-                let minutes = definition.version_3.as_ref().map_or(0, |it| it.rtc_offset_minutes);
+                let minutes = definition.choices().rtc_offset_minutes;
                 Box::new(Cmos::new(&pc_x86_64::ram(definition)).ahead_by(minutes))
             }
             Kind::AcpiPm => Box::new(AcpiPm::new()),
@@ -436,14 +438,14 @@ impl Kind {
                     with_boot_order(items, &pc_x86_64::BOARD, definition),
                 ))
             }
-            Kind::I8042 if definition.is_version_4() => Box::new(I8042::yielding_cable()),
+            Kind::I8042 if definition.has(Capability::YieldingKeyboardCable) => Box::new(I8042::yielding_cable()),
             Kind::I8042 => Box::new(I8042::new()),
             Kind::Watchdog => Box::new(I6300Esb::new()),
             Kind::Vga => {
                 let screen = definition.options.vga().expect("only then the board has it");
                 Box::new(Vga::new(screen.width, screen.height))
             }
-            Kind::PciHost if definition.options.pc.is_some() => Box::new(pc_version_2::bridge(definition)),
+            Kind::PciHost if definition.has(Capability::Chipset) => Box::new(pc_version_2::bridge(definition)),
             Kind::PciHost => Box::new(PciHost::new(&functions(definition))),
             Kind::PciEcam => Box::new(EcamHost::new(&functions(definition))),
             Kind::VirtioPci { slot } => build_virtio(slot, definition, Transport::Pci),

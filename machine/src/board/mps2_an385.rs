@@ -9,7 +9,7 @@ use crate::devices::uart::Uart;
 /// The table.
 pub const BOARD: Board = Board {
     name: "mps2-an385",
-    version: 1,
+    version: crate::HardwareVersion::V1,
     architecture: Architecture::CortexM0,
     memory: &[
         // Code memory. RAM on the board, flash for our guests: a write through a null pointer is better a fault.

@@ -1,6 +1,6 @@
 //! Hardware version 2 of `pc-x86-64`: version 1 with a [`chipset`], a keyboard controller, a watchdog, and perhaps
 //! a VGA. Its slots also take AHCI controllers and e1000 NICs, and keep their PCI addresses, by which guests name NICs.
-//! [Version 3](crate::Version3) has the same table, with other devices in it.
+//! Later versions have the same table, with other devices in it.
 
 use super::pc_x86_64::{self, on_ports, ports, wire};
 use super::{Board, Kind, Placement, PortTarget, Ports, slots, with_boot_order};
@@ -15,7 +15,7 @@ use crate::devices::pci::config::Config;
 use crate::devices::pci::{DEVICES_MAX, PciHost};
 use crate::devices::{i6300esb, vga};
 use crate::x86::chipset;
-use crate::{Boot, Pc};
+use crate::{Boot, Capability, HardwareVersion, Pc};
 
 const FIRST: Board = pc_x86_64::BOARD;
 /// The engine has no regions that overlap. So the VGA's window is behind its memory, and an alias leads there.
@@ -57,7 +57,7 @@ const PORTS: [Ports; 6] = [
 
 /// The table.
 pub const BOARD: Board = Board {
-    version: 2,
+    version: HardwareVersion::V2,
     ram_bytes: *FIRST.ram_bytes.start()..=Pc::RAM_BYTES_MAX,
     devices: &joined::<_, { FIRST.devices.len() + DEVICES.len() }>(FIRST.devices, &DEVICES),
     ports: &joined::<_, { PORTS.len() + FIRST.ports.len() }>(&PORTS, FIRST.ports),
@@ -78,18 +78,16 @@ pub(super) fn bridge(definition: &Definition) -> PciHost {
     configs.resize(DEVICES_MAX, Config::absent());
     configs.push(Config::of(&i6300esb::HEADER));
     configs.extend(definition.options.vga().map(|_| Config::of(&vga::HEADER)));
-    PciHost::with_messages(configs, definition.is_version_3())
+    PciHost::with_messages(configs, definition.has(Capability::TransitionalVirtio))
 }
 
 /// The device from which the firmware learns all this.
 pub(super) fn firmware_config(definition: &Definition, pc: Pc) -> ByCpus {
     let ram = pc_x86_64::ram(definition);
-    let version = 2 + u8::from(definition.is_version_3()) + u8::from(definition.is_version_4());
-    let strings = definition.version_3.clone().unwrap_or_default().smbios;
     let pluggable = BOARD.pluggable(definition).map(|layout| layout.region());
     ByCpus::new(definition.options.cpus.unwrap_or_default(), |cpus| {
-        let items = pc2::items(version, &ram, pluggable, cpus, definition.options.vga().is_some());
-        let items = smbios::with_tables(version, items, (pc.uuid, &strings), cpus, &ram);
+        let items = pc2::items(pc.version, &ram, pluggable, cpus, definition.options.vga().is_some());
+        let items = smbios::with_tables(pc.version, items, (pc.uuid, &definition.choices().smbios), cpus, &ram);
         let items = with_boot_order(items, &BOARD, definition);
         match &definition.boot {
             // SeaBIOS looks for a file with the IDs of a device before it looks for the device's ROM.

@@ -25,7 +25,7 @@ const POWER_PORTS_UEFI: u16 = 0xb000;
 /// The table.
 pub const BOARD: Board = Board {
     name: "pc-x86-64",
-    version: 1,
+    version: crate::HardwareVersion::V1,
     architecture: Architecture::X86_64,
     memory: &[
         MemoryBlock {

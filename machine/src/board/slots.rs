@@ -20,7 +20,7 @@ use crate::devices::virtio::rng::Rng;
 use crate::devices::virtio::scsi::{ScsiCd, ScsiDisk};
 use crate::devices::virtio::{Legacy, Mmio, Pci, VirtioDevice};
 use crate::disk::Disk;
-use crate::{Added, ScreenDevice, Screens, Transport};
+use crate::{Added, Capability, ScreenDevice, Screens, Transport};
 
 const CHECKED: &str = "the definition's disks were checked";
 
@@ -33,9 +33,9 @@ pub(crate) enum Occupant {
     Disk(usize),
     /// The source of randomness.
     Rng,
-    /// The built-in CD drive of hardware version 3.
+    /// The built-in CD drive.
     CdDrive,
-    /// The guest agent's port of hardware version 4.
+    /// The guest agent's port.
     Agent,
     /// Memory that is plugged while the guest runs.
     Mem,
@@ -91,9 +91,8 @@ pub(crate) fn occupants(definition: &Definition) -> Vec<Occupant> {
     let first_disks = disks.len().saturating_sub(Added::Disk.count(&definition.added));
     let mut occupants: Vec<_> = nics.by_ref().take(first_nics).map(Occupant::Net).collect();
     occupants.extend(disks.by_ref().take(first_disks).map(Occupant::Disk));
-    let version_3 = definition.version_3.as_ref();
-    occupants.extend((!version_3.as_ref().is_some_and(|it| it.lacks_rng)).then_some(Occupant::Rng));
-    occupants.extend(version_3.map(|_| Occupant::CdDrive));
+    occupants.extend((!definition.choices().lacks_rng).then_some(Occupant::Rng));
+    occupants.extend(definition.has(Capability::BuiltInCdDrive).then_some(Occupant::CdDrive));
     occupants.extend(definition.options.ram_max_bytes.map(|_| Occupant::Mem));
     occupants.extend(definition.options.aware.then_some(Occupant::Cluster));
     if let Some(screens) = definition.options.screens {
@@ -103,7 +102,7 @@ pub(crate) fn occupants(definition: &Definition) -> Vec<Occupant> {
             occupants.push(Occupant::Input(Shape::Tablet, seat));
         }
     }
-    occupants.extend(definition.is_version_4().then_some(Occupant::Agent));
+    occupants.extend(definition.has(Capability::GuestAgent).then_some(Occupant::Agent));
     occupants.extend(definition.added.iter().filter_map(|kind| match kind {
         Added::Card => nics.next().map(Occupant::Net),
         Added::Disk => disks.next().map(Occupant::Disk),
@@ -165,27 +164,31 @@ pub(super) fn build_virtio(slot: u8, definition: &Definition, transport: Transpo
     if let Some(model) = occupant.and_then(|occupant| occupant.model(definition)) {
         return model.build(definition);
     }
-    let transport = (transport, definition.options.pc.is_some());
-    let is_version_3 = definition.is_version_3();
+    let transport = (transport, definition.has(Capability::Chipset));
+    let is_transitional = definition.has(Capability::TransitionalVirtio);
     let disk = |number: usize| Block::new(&definition.disks[number], number as u8).expect(CHECKED);
     match occupant {
-        Some(Occupant::Net(number)) if is_version_3 => {
+        Some(Occupant::Net(number)) if is_transitional => {
             Box::new(Transitional::new(Controlled::new(definition.macs[number])))
         }
         Some(Occupant::Net(number)) => attach(Net::new(definition.macs[number]), transport),
         Some(Occupant::Disk(number)) if definition.is_scsi(number) => Box::new(Transitional::new(
             ScsiDisk::new(&definition.disks[number], definition.serial(number)).expect(CHECKED),
         )),
-        Some(Occupant::Disk(number)) if is_version_3 => Box::new(Transitional::new(
+        Some(Occupant::Disk(number)) if is_transitional => Box::new(Transitional::new(
             disk(number)
                 .with_any_segment_size()
                 .with_serial(&definition.serial(number)),
         )),
         Some(Occupant::Disk(number)) => attach(disk(number), transport),
         Some(Occupant::CdDrive) => Box::new(Transitional::new(
-            ScsiCd::new(&Disk::in_cd_drive(definition.cd.as_ref()), definition.is_version_4()).expect(CHECKED),
+            ScsiCd::new(
+                &Disk::in_cd_drive(definition.cd.as_ref()),
+                definition.has(Capability::ScsiDisks),
+            )
+            .expect(CHECKED),
         )),
-        Some(Occupant::Rng) if is_version_3 => Box::new(Transitional::new(Rng::new(definition.seed))),
+        Some(Occupant::Rng) if is_transitional => Box::new(Transitional::new(Rng::new(definition.seed))),
         Some(Occupant::Rng) => attach(Rng::new(definition.seed), transport),
         Some(Occupant::Mem) => {
             let layout =
@@ -222,12 +225,12 @@ pub(crate) fn functions(definition: &Definition) -> Vec<Function> {
     occupants(definition).into_iter().map(function).collect()
 }
 
-/// Their configuration spaces on a PC with hardware version 2 or 3.
+/// Their configuration spaces on a PC with a chipset.
 pub(super) fn configs(definition: &Definition) -> Vec<Config> {
     let config = |(occupant, function): (Occupant, Function)| match occupant.model(definition) {
         Some(Model::Sata(_) | Model::CdDrive(_) | Model::BuiltInCdDrive) => Config::of(&ahci::HEADER),
         Some(Model::E1000(_)) => Config::of(&e1000::HEADER),
-        None => Config::of_slot(&function, definition.is_version_3()),
+        None => Config::of_slot(&function, definition.has(Capability::TransitionalVirtio)),
     };
     occupants(definition)
         .into_iter()

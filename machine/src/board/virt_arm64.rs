@@ -31,7 +31,7 @@ const SLOTS_LINE: u8 = 16;
 /// The table.
 pub const BOARD: Board = Board {
     name: "virt-arm64",
-    version: 1,
+    version: crate::HardwareVersion::V1,
     architecture: Architecture::CortexA53,
     memory: &[
         // Flash bank 0. It ignores commands, as a write-protected one does.

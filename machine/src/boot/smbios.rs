@@ -1,10 +1,10 @@
 //! The SMBIOS tables of a PC (DMTF DSP0134 2.8), as files of [`crate::devices::fw_cfg`]. Firmware adds the one about itself, and fills in
 //! the addresses and checksums.
 
-use crate::Cpus;
 use crate::cpu::MemoryBlock;
 use crate::devices::fw_cfg::Items;
-use crate::version_3::VERSION_4_GHZ;
+use crate::hardware::REFERENCE_TSC_GHZ;
+use crate::{Capability, Cpus, HardwareVersion};
 
 const MAKER: &str = "quorate";
 const PRODUCT: &str = "pc-x86-64";
@@ -24,11 +24,17 @@ const OTHER: u8 = 1;
 const ARRAY_HANDLE: &[u8] = &[0, MEMORY_ARRAY];
 const NO_ERRORS_HANDLE: &[u8] = &[0xfe, 0xff];
 
-/// A system's UUID, and [its strings](crate::Version3::smbios).
+/// A system's UUID, and [its strings](crate::PcChoices::smbios).
 type Identity<'a> = ([u8; 16], &'a [Option<String>; 6]);
 
 /// `items` with the tables of this hardware `version`.
-pub fn with_tables(version: u8, items: Items, identity: Identity<'_>, cpus: Cpus, ram: &[MemoryBlock]) -> Items {
+pub fn with_tables(
+    version: HardwareVersion,
+    items: Items,
+    identity: Identity<'_>,
+    cpus: Cpus,
+    ram: &[MemoryBlock],
+) -> Items {
     let mut all = vec![
         system(version, identity),
         structure(CHASSIS, 0x16, &[(4, &[1, OTHER]), (9, &[3, 3, 3, 2])], &[MAKER]), // its states are "safe"
@@ -55,7 +61,7 @@ pub fn with_tables(version: u8, items: Items, identity: Identity<'_>, cpus: Cpus
         .with_file("etc/smbios/smbios-tables", tables)
 }
 
-fn system(version: u8, (mut uuid, chosen): Identity<'_>) -> Vec<u8> {
+fn system(version: HardwareVersion, (mut uuid, chosen): Identity<'_>) -> Vec<u8> {
     const POWER_SWITCH: u8 = 6;
     let serial = format!("{:032x}", u128::from_be_bytes(uuid));
     for little_endian in [0..4, 4..6, 6..8] {
@@ -79,11 +85,16 @@ fn system(version: u8, (mut uuid, chosen): Identity<'_>) -> Vec<u8> {
     structure(SYSTEM, 0x1b, &values, &strings)
 }
 
-fn processor(version: u8, cpus: Cpus) -> Vec<u8> {
+fn processor(version: HardwareVersion, cpus: Cpus) -> Vec<u8> {
     const CENTRAL: u8 = 3;
     const ENABLED: u8 = 0x41;
     const HAS_64_BITS: u8 = 1 << 2;
-    let mhz = (1000 * u16::from(if version < 4 { 1 } else { VERSION_4_GHZ })).to_le_bytes();
+    let ghz = if version.has(Capability::ReferenceTsc) {
+        REFERENCE_TSC_GHZ
+    } else {
+        1
+    };
+    let mhz = (1000 * u16::from(ghz)).to_le_bytes();
     let values: [(usize, &[u8]); 6] = [
         (4, &[1, CENTRAL, OTHER, 2]),
         (0x14, &mhz),

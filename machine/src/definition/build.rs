@@ -8,7 +8,7 @@ use crate::cpu::MemoryBlock;
 use crate::disk::DiskError;
 use crate::processor::Processor;
 use crate::time::TIME_MAX;
-use crate::{Added, BoardOptions, Boot, CpuModel, Screens, Transport};
+use crate::{Added, BoardOptions, Boot, Capability, CpuModel, PcChoices, Screens, Transport};
 
 /// Why a machine could not be made.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
@@ -313,7 +313,7 @@ pub(crate) fn check_devices(board: &Board, definition: &Definition) -> Result<()
     if definition
         .cd
         .as_ref()
-        .is_some_and(|cd| !cd.read_only || !definition.is_version_3())
+        .is_some_and(|cd| !cd.read_only || !definition.has(Capability::BuiltInCdDrive))
     {
         return Err(DefinitionError::Pc(
             "only hardware version 3 has a built-in CD drive, and that is read-only",
@@ -332,12 +332,17 @@ fn check_pc(board: &Board, definition: &Definition) -> Result<(), &'static str> 
     if options.pc.is_some() && board.architecture != Architecture::X86_64 {
         return Err("only pc-x86-64 has a hardware version 2");
     }
-    if definition.board != board.name || definition.is_version_3() && options.pc.is_none() {
+    if options.pc.is_some() && !definition.has(Capability::Chipset) {
+        return Err("hardware version 1 has no chipset");
+    }
+    if definition.board != board.name
+        || !definition.has(Capability::Choices) && definition.choices().ne(&PcChoices::default())
+    {
         return Err("only a PC with hardware version 3 has choices behind the board's name, and these are not known");
     }
     if options
         .vga()
-        .is_some_and(|screens| options.pc.is_none() || screens.seats != 1)
+        .is_some_and(|screens| !definition.has(Capability::EmulatedDevices) || screens.seats != 1)
     {
         return Err("a VGA needs pc-x86-64 with hardware version 2, and has one seat");
     }
@@ -346,12 +351,12 @@ fn check_pc(board: &Board, definition: &Definition) -> Result<(), &'static str> 
     {
         return Err("the VGA BIOS is no option ROM of at most 128 KiB; use vgabios-stdvga.bin of SeaBIOS");
     }
-    if definition.version_3.as_ref().is_some_and(|it| !it.is_sound()) {
+    if !definition.choices().is_sound(options.version()) {
         return Err(
             "virtio-scsi disks, serial numbers and SMBIOS strings need hardware version 4, and short printable texts",
         );
     }
-    let scsi = definition.version_3.as_ref().map_or(0, |it| it.scsi);
+    let scsi = definition.choices().scsi;
     let exist = |set: u8, count: usize| (u8::BITS - set.leading_zeros()) as usize <= count;
     match options.pc {
         Some(pc) if scsi & (pc.ahci | pc.cdroms) != 0 => Err("the definition puts a disk on both AHCI and virtio-scsi"),

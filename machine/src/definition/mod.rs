@@ -10,15 +10,15 @@ pub(crate) use build::{BootDigest, board, check, check_devices, load};
 use crate::devices::default_serial;
 use crate::devices::tso::Mtu;
 use crate::disk::Disk;
-use crate::{Added, AgreedTime, BoardOptions, Boot, Version3};
+use crate::{Added, AgreedTime, BoardOptions, Boot, Capability, PcChoices};
 
 /// Everything that must be equal on every node before the first entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Definition {
     /// Name of a board in the board table, e.g. `mps2-an385`.
     pub board: String,
-    /// What a PC of hardware version 3 has chosen.
-    pub version_3: Option<Version3>,
+    /// What a PC has chosen of what its [hardware version](BoardOptions::version) leaves open.
+    pub version_3: Option<PcChoices>,
     /// What the CPU starts.
     pub boot: Boot,
     /// Size of the board's RAM; 0: what the board has by default.
@@ -27,7 +27,7 @@ pub struct Definition {
     pub macs: Vec<[u8; 6]>,
     /// Disks, in the guest's order.
     pub disks: Vec<Disk>,
-    /// What is in the built-in drive of hardware version 3. It is read-only, and no part of the hardware.
+    /// What is in the [built-in drive](Capability::BuiltInCdDrive). It is read-only, and no part of the hardware.
     pub cd: Option<Disk>,
     /// So many of the last NICs and disks were [added](crate::Machine::change) to the running machine, in this order.
     pub added: Vec<Added>,
@@ -40,25 +40,30 @@ pub struct Definition {
 }
 
 impl Definition {
-    pub(crate) fn is_version_3(&self) -> bool {
-        self.version_3.is_some()
+    pub(crate) fn has(&self, capability: Capability) -> bool {
+        self.options.version().has(capability)
     }
 
-    pub(crate) fn is_version_4(&self) -> bool {
-        self.version_3.as_ref().is_some_and(|it| it.is_version_4)
+    pub(crate) fn choices(&self) -> &PcChoices {
+        static NONE: std::sync::LazyLock<PcChoices> = std::sync::LazyLock::new(PcChoices::default);
+        self.version_3.as_ref().unwrap_or(&NONE)
     }
 
     pub(crate) fn is_scsi(&self, disk: usize) -> bool {
-        self.version_3.as_ref().is_some_and(|it| it.is_scsi(disk))
+        self.choices().is_scsi(disk)
     }
 
     pub(crate) fn serial(&self, disk: usize) -> String {
-        let chosen = self.version_3.as_ref().and_then(|it| it.serials.get(&(disk as u8)));
+        let chosen = self.choices().serials.get(&(disk as u8));
         chosen.cloned().unwrap_or_else(|| default_serial(disk as u8))
     }
 
     pub(crate) fn mtu(&self) -> Mtu {
-        if self.is_version_3() { Mtu::Jumbo } else { Mtu::Standard }
+        if self.has(Capability::JumboFrames) {
+            Mtu::Jumbo
+        } else {
+            Mtu::Standard
+        }
     }
 
     /// Its disks, and then its CD.
@@ -73,8 +78,6 @@ impl Definition {
 
     /// Its board as digests have it.
     pub(crate) fn digested_board(&self) -> String {
-        self.version_3
-            .as_ref()
-            .map_or_else(|| self.board.clone(), Version3::board)
+        self.choices().digested_board(&self.board, self.options.version())
     }
 }

@@ -1,11 +1,11 @@
 use super::*;
-use crate::{CpuModel, Pc};
+use crate::{CpuModel, HardwareVersion, Pc};
 
-fn pc(version: u8, mut choices: Version3) -> Definition {
-    choices.is_version_4 = version == 4;
+fn pc(version: u8, choices: PcChoices) -> Definition {
+    let version = HardwareVersion::numbered(version).unwrap();
     Definition {
         board: "pc-x86-64".into(),
-        version_3: (version > 2).then_some(choices),
+        version_3: Some(choices),
         boot: Boot::Firmware(vec![0xf4; 16]),
         ram_bytes: 64 << 20,
         macs: vec![[2, 0, 0, 0, 0, 1]],
@@ -15,11 +15,11 @@ fn pc(version: u8, mut choices: Version3) -> Definition {
         seed: [9; 32],
         start: AgreedTime(1000),
         options: BoardOptions {
-            pc: (version > 1).then_some(Pc {
+            pc: version.has(Capability::Chipset).then_some(Pc {
                 cpu: CpuModel::V3,
                 e1000: 1,
                 uuid: [5; 16],
-                ..Pc::default()
+                ..Pc::of(version)
             }),
             ..BoardOptions::default()
         },
@@ -27,18 +27,18 @@ fn pc(version: u8, mut choices: Version3) -> Definition {
 }
 
 /// Those that version 3 has added, and those of version 4.
-fn choices() -> [Version3; 2] {
-    let third = Version3 {
+fn choices() -> [PcChoices; 2] {
+    let third = PcChoices {
         lacks_rng: true,
         rtc_offset_minutes: -210,
         boot_loader: Some(r"\a.efi".into()),
-        ..Version3::default()
+        ..PcChoices::default()
     };
-    let fourth = Version3 {
+    let fourth = PcChoices {
         scsi: 1,
         serials: [(0, "x".into())].into(),
         smbios: [None, None, None, None, Some("5%".into()), None],
-        ..Version3::default()
+        ..PcChoices::default()
     };
     [third, fourth]
 }
@@ -46,7 +46,7 @@ fn choices() -> [Version3; 2] {
 /// Saved machines and checkpoints hold these digests, and open only with a definition that has the same.
 #[test]
 fn every_hardware_version_keeps_its_digest() {
-    let (none, [third, fourth]) = (Version3::default, choices());
+    let (none, [third, fourth]) = (PcChoices::default, choices());
     let pinned = [
         (
             1,
@@ -87,6 +87,25 @@ fn every_hardware_version_keeps_its_digest() {
             digest,
             "version {version}: {}",
             definition.digested_board()
+        );
+    }
+}
+
+#[test]
+fn a_version_refuses_the_choices_of_later_ones() {
+    let [third, fourth] = choices();
+    for (version, choices, is_taken) in [
+        (2, &third, false),
+        (3, &third, true),
+        (3, &fourth, false),
+        (4, &fourth, true),
+    ] {
+        let definition = pc(version, choices.clone());
+        let refusal = check(board(&definition).unwrap(), &definition).err();
+        assert_eq!(
+            matches!(refusal, Some(DefinitionError::Pc(_))),
+            !is_taken,
+            "version {version}: {refusal:?}"
         );
     }
 }

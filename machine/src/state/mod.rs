@@ -45,14 +45,14 @@ use crate::ram::{PAGE_BYTES, is_zero};
 use crate::snapshots::Listed;
 use crate::strict::Hal;
 use crate::time::TIME_MAX;
-use crate::{Added, AgreedTime, Digest, Revision, State};
+use crate::{Added, AgreedTime, Capability, Digest, Revision, State};
 use serde::{Deserialize, Serialize};
 
 const MAGIC: [u8; 8] = *b"QUORATEM";
 /// Version of this layout, of everything in the description, and of the engine's registers and known code.
 pub const STATE_VERSION: u32 = 8;
-/// Only a PC with the second revision or hardware version 3 needs that. Other machines are saved in an earlier version, for earlier
-/// programs: this is that of a PC with hardware version 2.
+/// Only a PC with the second revision or a hypervisor needs that. Other machines keep the earlier version in which releases have
+/// stored them: this is that of a PC with only a chipset.
 const STATE_VERSION_CHIPSET: u32 = 7;
 /// That of another machine.
 const STATE_VERSION_SNAPSHOTS: u32 = 6;
@@ -351,8 +351,8 @@ impl Machine {
         match (self.added(), &self.snapshots.listed) {
             _ if self.revision == Revision::Third => STATE_VERSION_THIRD,
             _ if self.save_patterns().is_some() => STATE_VERSION_LOST,
-            _ if self.revision != Revision::First || self.defined.definition.is_version_3() => STATE_VERSION,
-            _ if self.options.pc.is_some() => STATE_VERSION_CHIPSET,
+            _ if self.revision != Revision::First || self.has(Capability::Hypervisor) => STATE_VERSION,
+            _ if self.has(Capability::Chipset) => STATE_VERSION_CHIPSET,
             ([], None) => STATE_VERSION_PLAIN,
             (_, None) => STATE_VERSION_ADDED,
             (_, Some(_)) => STATE_VERSION_SNAPSHOTS,

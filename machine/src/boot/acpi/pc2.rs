@@ -4,11 +4,11 @@ use super::aml::{self, opcode, operation};
 use super::pc::{self, Additions, POWER_LINE, POWER_PORTS, on_isa};
 use super::resources::{self, Trigger, Window};
 use super::{Table, generation, processors};
-use crate::Cpus;
 use crate::cpu::{MemoryBlock, Region};
 use crate::devices::acpi_pm;
 use crate::devices::fw_cfg::Items;
 use crate::devices::pci::{DEVICES_MAX, FIRST_DEVICE, io_apic_input};
+use crate::{Capability, Cpus, HardwareVersion};
 
 pub const IO_APIC_REGISTERS: Region = Region {
     base: 0xfec0_0000,
@@ -32,7 +32,13 @@ pub const MOUSE_LINE: u8 = 12;
 const LOCAL_APIC_BASE: u32 = 0xfee0_0000;
 
 /// The items for a PC of this hardware `version` that starts with `ram` and `cpus`, and can get the memory `pluggable`.
-pub fn items(version: u8, ram: &[MemoryBlock], pluggable: Option<MemoryBlock>, cpus: Cpus, has_vga: bool) -> Items {
+pub fn items(
+    version: HardwareVersion,
+    ram: &[MemoryBlock],
+    pluggable: Option<MemoryBlock>,
+    cpus: Cpus,
+    has_vga: bool,
+) -> Items {
     let mut definitions = pc::definitions(&additions(version))
         .with(&aml::name("PICM", &aml::integer(0)))
         .with(&aml::method(
@@ -43,10 +49,10 @@ pub fn items(version: u8, ram: &[MemoryBlock], pluggable: Option<MemoryBlock>, c
         .with(&processors::definitions(cpus.max));
     let mut others = vec![madt(cpus), hpet()];
     others.extend(pluggable.map(|pluggable| srat(ram, pluggable, cpus)));
-    if version > 3 {
+    if version.has(Capability::GenerationId) {
         definitions = definitions.with(&generation::definitions());
-        others.push(waet());
     }
+    others.extend(version.has(Capability::Waet).then(waet));
     let items = pc::items_of(ram, fadt(has_vga), definitions, others);
     // SeaBIOS needs the file for the MP table, which systems without ACPI read.
     items.with_cpus(cpus).with_file("etc/irq0-override", vec![1])
@@ -125,7 +131,7 @@ fn waet() -> Table {
     Table::new(b"WAET", 1).with(&PM_TIMER_IS_GOOD.to_le_bytes())
 }
 
-fn additions(version: u8) -> Additions {
+fn additions(version: HardwareVersion) -> Additions {
     let line = |line| resources::lines(&[line], Trigger::Edge);
     let route = |number: usize| {
         let address = ((FIRST_DEVICE + number) as u64) << 16 | 0xffff;
@@ -167,7 +173,7 @@ fn additions(version: u8) -> Additions {
                 &[aml::when(&aml::path("\\PICM"), &[give("PRTA")]), give("PRTP")],
             ),
             // FreeBSD asks for the address of the host bridge.
-            if version > 2 {
+            if version.has(Capability::AcpiAddresses) {
                 aml::name("_ADR", &aml::integer(0))
             } else {
                 Vec::new()
@@ -178,7 +184,7 @@ fn additions(version: u8) -> Additions {
         beside: pc::numbered(
             "HPET",
             "PNP0103",
-            u64::from(version == 2),
+            u64::from(!version.has(Capability::AcpiAddresses)),
             &[resources::memory(Region {
                 bytes: 0x400,
                 ..HPET_REGISTERS

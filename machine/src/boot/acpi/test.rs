@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::AgreedTime;
+use crate::HardwareVersion::{V2, V3, V4};
 use crate::devices::bench::Bench;
 use crate::devices::fw_cfg::{FwCfg, View};
 use std::collections::BTreeMap;
@@ -148,7 +149,7 @@ fn version_3_numbers_its_hpet_as_its_table_does_and_has_the_bridges_address() {
         bytes: 64 << 20,
         writable: true,
     };
-    let memory = place(pc2::items(3, &[ram], None, crate::Cpus::default(), false)).memory;
+    let memory = place(pc2::items(V3, &[ram], None, crate::Cpus::default(), false)).memory;
     let find = |from: usize, text: &[u8]| from + memory[from..].windows(text.len()).position(|it| it == text).unwrap();
     let (device, table) = (find(0, &aml::eisa_id("PNP0103")), find(0, b"HPET\x38\0\0\0"));
     assert_eq!(memory[find(device, b"_UID") + 4], memory[table + 52]);
@@ -165,7 +166,7 @@ fn acpica_finds_no_fault_in_the_tables_of_a_pc() {
         bytes,
         writable: true,
     };
-    for (version, max) in [(2, 1), (3, 2), (4, 1), (4, 8)] {
+    for (version, max) in [(V2, 1), (V3, 2), (V4, 1), (V4, 8)] {
         let (ram, pluggable) = ([block(0, 1 << 30)], block(68 << 30, 1 << 30));
         let placed = place(pc2::items(
             version,
@@ -176,7 +177,7 @@ fn acpica_finds_no_fault_in_the_tables_of_a_pc() {
         ));
         let (folder, mut tables) = (tempfile::tempdir().unwrap(), placed.tables());
         tables.insert("DSDT".into(), placed.table(word(tables["FACP"], 40)));
-        assert_eq!(tables.contains_key("WAET"), version == 4);
+        assert_eq!(tables.contains_key("WAET"), version == V4);
         let run = |line: &str| {
             let mut shell = std::process::Command::new("sh");
             let output = shell
@@ -197,7 +198,7 @@ fn acpica_finds_no_fault_in_the_tables_of_a_pc() {
             assert!(is_well && said.contains(" 0 Errors, 0 Warnings"), "{name}: {said}");
             assert!(!said.contains("Firmware"), "{name}: {said}");
         }
-        let own = if version == 4 {
+        let own = if version == V4 {
             "; evaluate \\_SB.VGEN.ADDR; evaluate \\_GPE._E05"
         } else {
             ""
@@ -213,7 +214,7 @@ fn acpica_finds_no_fault_in_the_tables_of_a_pc() {
         ];
         assert!(is_well && !faults.iter().any(|it| said.contains(it)), "{said}");
         for part in ["FED10000", "Notify on [VGEN]"] {
-            assert_eq!(said.contains(part), version == 4, "{part}: {said}");
+            assert_eq!(said.contains(part), version == V4, "{part}: {said}");
         }
     }
 }

@@ -7,7 +7,7 @@
 
 use crate::CPUS_MAX;
 use crate::cpu::GuestMemory;
-use crate::version_3::VERSION_4_GHZ;
+use crate::hardware::REFERENCE_TSC_GHZ;
 
 const LEAF_FIRST: u32 = 0x4000_0000;
 const LEAF_LAST: u32 = LEAF_FIRST + 5;
@@ -37,7 +37,7 @@ pub(crate) struct Hypervisor {
 /// The page from which a guest computes the reference time: (time stamp × scale >> 64) + offset. It never changes.
 fn reference_page() -> [u8; 4096] {
     const SEQUENCE: u32 = 1;
-    let scale = u64::MAX / (REFERENCE_NS * u64::from(VERSION_4_GHZ)) + 1;
+    let scale = u64::MAX / (REFERENCE_NS * u64::from(REFERENCE_TSC_GHZ)) + 1;
     let mut page = [0; _];
     page[..4].copy_from_slice(&SEQUENCE.to_le_bytes());
     page[8..16].copy_from_slice(&scale.to_le_bytes());
@@ -45,9 +45,9 @@ fn reference_page() -> [u8; 4096] {
 }
 
 impl Hypervisor {
-    pub fn new(is_version_4: bool) -> Hypervisor {
+    pub fn new(has_reference_tsc: bool) -> Hypervisor {
         Hypervisor {
-            reference_tsc: is_version_4.then_some(0),
+            reference_tsc: has_reference_tsc.then_some(0),
             ..Hypervisor::default()
         }
     }
@@ -63,7 +63,7 @@ impl Hypervisor {
     pub fn ghz(hypervisor: Option<Hypervisor>) -> u64 {
         hypervisor
             .and_then(|it| it.reference_tsc)
-            .map_or(1, |_| VERSION_4_GHZ.into())
+            .map_or(1, |_| REFERENCE_TSC_GHZ.into())
     }
 
     /// Answers CPUID, if `leaf` is one of its own.

@@ -3,7 +3,7 @@
 use crate::support::built;
 use crate::support::script::{always_plays, play, typed};
 use machine::disk::Disk;
-use machine::{AgreedTime, BoardOptions, Boot, Definition, Pc, Version3};
+use machine::{AgreedTime, BoardOptions, Boot, Definition, HardwareVersion, Pc, PcChoices};
 use std::sync::LazyLock;
 
 pub(super) const SEABIOS: &str = "/usr/share/seabios/bios-256k.bin";
@@ -72,10 +72,12 @@ fn firmware_boots_from_the_built_in_cd_drive() {
         let Some(mut definition) = definition(firmware, true) else {
             return;
         };
-        definition.version_3 = Some(Version3::default());
         definition.cd = definition.disks.pop();
-        definition.options.pc = Some(Pc { ahci, ..Pc::default() });
-        definition.options.boot_order[0] = Some(Version3::CD_DRIVE);
+        definition.options.pc = Some(Pc {
+            ahci,
+            ..Pc::of(HardwareVersion::V3)
+        });
+        definition.options.boot_order[0] = Some(PcChoices::CD_DRIVE);
         let text = play(&definition, &[(LOADED, typed(""))], None, CUT).0;
         let before = text.split(LOADED).next().unwrap();
         assert!(!before.contains("error") && !before.contains("failed"), "{text}");
@@ -87,9 +89,13 @@ fn uefi_starts_with_an_entry_for_the_boot_loader() {
     let Some(mut definition) = definition(OVMF, false) else {
         return;
     };
-    let mut choices = Version3::default();
-    choices.boot_loader = Some(r"\EFI\BOOT\BOOTX64.EFI".into());
-    (definition.version_3, definition.options.boot_order) = (Some(choices), [None; 4]);
+    let choices = PcChoices {
+        boot_loader: Some(r"\EFI\BOOT\BOOTX64.EFI".into()),
+        ..PcChoices::default()
+    };
+    definition.version_3 = Some(choices);
+    definition.options.pc.as_mut().unwrap().version = HardwareVersion::V3;
+    definition.options.boot_order = [None; 4];
     let text = play(&definition, &[(LOADED, typed(""))], None, FIRMWARE_CUT).0;
     assert!(text.contains(r#"starting Boot0000 "\EFI\BOOT\BOOTX64.EFI""#), "{text}");
 }

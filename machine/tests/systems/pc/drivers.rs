@@ -1,7 +1,7 @@
 //! Drivers that nobody meant.
 
 use crate::support::{rom, run, seeded};
-use machine::{Boot, Cpus, Disturbance, Flush, Machine, Pc, ScreenDevice, Screens, Version3};
+use machine::{Boot, Cpus, Disturbance, Flush, HardwareVersion, Machine, Pc, ScreenDevice, Screens};
 
 /// OVMF_CODE.fd: a firmware of this length has flash before it.
 const UEFI_BYTES: usize = 1920 << 10;
@@ -28,8 +28,7 @@ fn random_accesses_harm_only_the_guest() {
             });
         }
         if seed > 9 {
-            definition.options.pc = Some(Pc::default());
-            definition.version_3 = Some(Version3::default());
+            definition.options.pc = Some(Pc::of(HardwareVersion::V3));
         }
         let mut machine = Machine::new(&definition).unwrap();
         for entry in 0..10 {

@@ -3,7 +3,7 @@
 use crate::support::script::{again, typed};
 use crate::support::{grant, printed, rom};
 use machine::disk::Disk;
-use machine::{Definition, Digest, Entry, Input, Machine, Pc, Version3};
+use machine::{Definition, Digest, Entry, HardwareVersion, Input, Machine, Pc, PcChoices};
 
 const FOUND: &str = "interface 31237648, advice 20, hypercall 2, clock 0, overrun 1, disk features 10000000, sectors 1000, read 700, \
                      random bytes 8, MAC address 9090902, sent 9014, frame 2336, sense 3a, sense 28, CD 1, sense 28, CD 2, sense 3a";
@@ -50,15 +50,17 @@ fn play(mut definition: Definition, is_cut: bool) -> (String, Vec<Digest>) {
 #[test]
 fn an_older_driver_finds_what_it_needs_on_every_node() {
     let Some(mut definition) = rom("version_3") else { return };
-    definition.options.pc = Some(Pc::default());
+    definition.options.pc = Some(Pc::of(HardwareVersion::V3));
     definition.disks = vec![Disk::from_bytes(vec![7; 2 << 20], false)];
-    let mut choices = Version3::default();
-    definition.version_3 = Some(choices.clone());
     let first = play(definition.clone(), false);
     assert_eq!(first.0, FOUND);
     assert_eq!(play(definition.clone(), true), first);
 
-    (choices.lacks_rng, choices.rtc_offset_minutes) = (true, 330);
+    let choices = PcChoices {
+        lacks_rng: true,
+        rtc_offset_minutes: 330,
+        ..PcChoices::default()
+    };
     definition.version_3 = Some(choices);
     let expected = FOUND
         .replace("clock 0", "clock 530")

@@ -3,7 +3,9 @@
 use super::ahci::{CUT, IMAGE, LOADED, OVMF, SEABIOS};
 use crate::support::script::{Pace, again, always_plays, play, typed};
 use machine::disk::Disk;
-use machine::{AgreedTime, BoardOptions, Boot, Cpus, Definition, Input, Machine, Pc, SnapshotAction, Version3};
+use machine::{
+    AgreedTime, BoardOptions, Boot, Cpus, Definition, HardwareVersion, Input, Machine, Pc, PcChoices, SnapshotAction,
+};
 
 const PROMPT: &str = "quorate# ";
 const PACE: Pace = Pace {
@@ -21,8 +23,10 @@ fn definition(firmware: &str) -> Option<Definition> {
         written_bytes_max: 3 << 20,
         ..Disk::from_bytes(vec![], false).with_length(bytes)
     };
-    let mut choices = Version3::default();
-    (choices.is_version_4, choices.scsi) = (true, 0b11);
+    let mut choices = PcChoices {
+        scsi: 0b11,
+        ..PcChoices::default()
+    };
     choices.serials = [(0, "large, on SCSI"), (2, "on-virtio-0123456789"), (3, "on AHCI")]
         .map(|(disk, it)| (disk, it.into()))
         .into();
@@ -41,7 +45,7 @@ fn definition(firmware: &str) -> Option<Definition> {
         options: BoardOptions {
             pc: Some(Pc {
                 ahci: 0b1000,
-                ..Pc::default()
+                ..Pc::of(HardwareVersion::V4)
             }),
             boot_order: [Some(1), None, None, None],
             ..BoardOptions::default()

@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 
 use diskimage::{Contents, Loader, inspect};
-use machine::Version3;
+use machine::PcChoices;
 use machine::disk::Disk;
 
 use super::programs::{VARIABLE_STORE, is_bios, is_variable_store};
@@ -25,7 +25,7 @@ pub(super) fn doubt(guest: &Guest, firmware: &[u8], disks: &[&Disk], is_new: boo
             "guest.firmware {VARIABLE_STORE}, so no boot loader starts; use OVMF_CODE_4M.fd"
         ));
     }
-    let has_entry = guest.version_3().is_some_and(|it| it.boot_loader.is_some());
+    let has_entry = guest.choices.boot_loader.is_some();
     let (wanted, name) = match is_bios(firmware.len() as u64) {
         true if has_entry => {
             return Some("guest.firmware is a BIOS, and only UEFI starts the boot loader of guest.boot_loader".into());
@@ -35,7 +35,7 @@ pub(super) fn doubt(guest: &Guest, firmware: &[u8], disks: &[&Disk], is_new: boo
     };
     let loaders = |disk: &&Disk| inspect(&Image(disk)).ok().map(|found| found.loaders);
     let (first, is_in_drive) = match guest.boot_order.first() {
-        Some(BootDisk(Version3::CD_DRIVE)) => (guest.cd().map(|_| disks.len() - 1), true),
+        Some(BootDisk(PcChoices::CD_DRIVE)) => (guest.cd().map(|_| disks.len() - 1), true),
         first => (first.map(|disk| usize::from(disk.0)), false),
     };
     if let Some(first) = first.filter(|first| disks[*first].read_only)

@@ -6,6 +6,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use machine::Capability;
 use machine::Definition;
 use machine::board::{Architecture, Board};
 use machine::disk::Disk;
@@ -238,9 +239,9 @@ impl GuestFiles {
         let devices = DeviceConfig::of(fixed, (&disks, cd.as_ref(), &added), &macs(cluster), &networks(cluster))
             .with_ports_of(known)
             .with_supervision(cluster.guest.supervision.clone())
-            .modernized_like(known, Revision::of_new(cluster.guest.hardware >= Some(4)));
-        // No program that lacks ports has hardware version 3.
-        if cluster.guest.version_3().is_some() {
+            .modernized_like(known, Revision::of_new(cluster.guest.version()));
+        // Ports and the second revision come together.
+        if cluster.guest.has(Capability::SecondRevision) {
             devices.with_ports()
         } else {
             devices
@@ -262,7 +263,7 @@ impl GuestFiles {
         );
         Definition {
             board: cluster.guest.board.clone(),
-            version_3: cluster.guest.version_3().cloned(),
+            version_3: Some(cluster.guest.choices.clone()),
             cd,
             boot: self.boot.clone(),
             ram_bytes: cluster.ram_bytes(),

@@ -2,7 +2,7 @@
 
 use diskimage::Description;
 use machine::board::{Board, RAM_STEP_BYTES};
-use machine::{BoardOptions, Pc, Version3};
+use machine::{BoardOptions, Pc, PcChoices};
 
 use super::{Difference, Proposal};
 use crate::settings::Mac;
@@ -45,7 +45,7 @@ pub(super) fn add_keys(to: &mut Proposal, description: &Description, board: &str
         to.add(format!("uuid = \"{uuid}\"\n"));
     }
     for (key, text) in description.smbios.iter().filter(|(_, text)| !text.is_empty()) {
-        match is_pc && Version3::is_smbios_string(text) {
+        match is_pc && PcChoices::is_smbios_string(text) {
             true => to.add(format!("smbios.{key} = {}\n", toml::Value::from(text.as_str()))),
             false => unused.push(format!("its {key} in SMBIOS")),
         }

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
 use diskimage::{Controller, Loader, OnDisk, VirtioSign};
-use machine::Version3;
+use machine::PcChoices;
 use toml::Value;
 
 use super::bundle::{Bundle, Image, Read};
@@ -266,8 +266,8 @@ fn serials<'a>(to: &mut Proposal, bundle: &'a Bundle, drives: &[Kind], is_pc: bo
     let (mut kept, mut lost) = (Vec::new(), Vec::new());
     for (number, (image, kind)) in bundle.images.iter().zip(drives).enumerate() {
         let (described, is_scsi) = (image.drive.serial.as_deref(), *kind == Kind::Disk(Bus::VirtioScsi));
-        let cut = described.map(|it| it.get(..Version3::serial_bytes_max(is_scsi)).unwrap_or(it));
-        let fits = |it: &&str| Version3::is_serial(it, is_scsi) && !kept.contains(&Some(*it));
+        let cut = described.map(|it| it.get(..PcChoices::serial_bytes_max(is_scsi)).unwrap_or(it));
+        let fits = |it: &&str| PcChoices::is_serial(it, is_scsi) && !kept.contains(&Some(*it));
         let serial = cut.filter(fits).filter(|_| is_pc && matches!(kind, Kind::Disk(_)));
         lost.extend(
             described

@@ -7,7 +7,7 @@
 
 use std::fmt::Write as _;
 
-use machine::{BoardOptions, Version3};
+use machine::{BoardOptions, PcChoices};
 use serde::Serialize;
 
 use super::{Boot, Cluster, ConfigError, Guest, Mac, Network, all_external, first_defaults, shown_rules};
@@ -52,7 +52,7 @@ impl Cluster {
             Boot::Firmware { .. } => "",
             Boot::Linux { command_line, .. } => command_line,
         };
-        let board = self.guest.version_3().map_or(self.guest.board.clone(), Version3::board);
+        let board = self.guest.digested_board();
         let digested = Digested {
             machine: &self.machine,
             board: &board,
@@ -169,13 +169,15 @@ impl Cluster {
 }
 
 impl Guest {
+    fn digested_board(&self) -> String {
+        self.choices.digested_board(&self.board, self.version())
+    }
+
     /// Its board among the parts of the digest.
     pub(crate) fn shown_board(&self) -> String {
-        let mut plain = Version3::default();
-        plain.is_version_4 = self.choices.is_version_4;
-        match self.choices == plain {
+        match self.choices == PcChoices::default() {
             true => self.board.clone(),
-            false => self.choices.board(),
+            false => self.digested_board(),
         }
     }
 }

@@ -12,7 +12,10 @@ mod version_4;
 use std::path::PathBuf;
 
 use machine::board::{Architecture, Board, RAM_BYTES_MAX};
-use machine::{BoardOptions, CPUS_MAX, CpuModel, Cpus, Pc, ScreenDevice, Screens, Transport, Version3};
+use machine::{
+    BoardOptions, CPUS_MAX, Capability, CpuModel, Cpus, HardwareVersion, Pc, PcChoices, ScreenDevice, Screens,
+    Transport,
+};
 use serde::{Deserialize, Serialize};
 use toml::Spanned;
 
@@ -41,7 +44,7 @@ pub struct Guest {
     pub board: String,
     /// What the keys of hardware versions 3 and 4 say, with those of disks.
     #[serde(flatten, serialize_with = "version_3::serialize")]
-    pub choices: Version3,
+    pub choices: PcChoices,
     /// A PC's hardware version; `None`: 1, or it is no PC.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hardware: Option<u8>,
@@ -207,9 +210,11 @@ pub(super) fn resolve(
     let mut table = table.into_inner();
     let version = pc::version(source, &table, nics)?;
     let boot_order = boot_order::resolve(source, &table, version)?;
-    let cdrom = table.cdrom.take().map(|image| disk::cdrom(image, version > 1));
+    let has_emulated = version.has(Capability::EmulatedDevices);
+    let cdrom = table.cdrom.take().map(|image| disk::cdrom(image, has_emulated));
     table.disks.extend(cdrom);
-    let pc = (version > 1)
+    let pc = version
+        .has(Capability::Chipset)
         .then(|| pc::resolve(source, &table, (machine, version), nics))
         .transpose()?;
     let options = BoardOptions {
@@ -225,10 +230,10 @@ pub(super) fn resolve(
         needs_virtio(source, board, screen, "guest.screen")?;
     }
     let screen = table.screen.as_ref().map(Spanned::get_ref);
-    let screen = screen.map(|screen| screen.resolve(table.kernel.is_some(), version > 1));
+    let screen = screen.map(|screen| screen.resolve(table.kernel.is_some(), has_emulated));
     pc::check_vga(source, &table, screen)?;
     check_disk_count(source, &table, version)?;
-    let choices = version_3::choices(source, &table, version)?;
+    let choices = version_3::choices(source, &table)?;
     let supervision = supervision::resolve(source, &table, version)?;
     let cloud_init = table
         .cloud_init
@@ -237,7 +242,7 @@ pub(super) fn resolve(
     Ok(Guest {
         board: table.board,
         choices,
-        hardware: pc.map(|_| version),
+        hardware: pc.map(|_| version as u8),
         cpu: pc.map(|pc| pc.cpu).filter(|cpu| *cpu != CpuModel::V2),
         uuid: pc.map(|pc| uuid::Uuid::from_bytes(pc.uuid).to_string()),
         pc,
@@ -261,14 +266,15 @@ pub(super) fn resolve(
     })
 }
 
-fn check_disk_count(source: &Source, table: &GuestTable, version: u8) -> Result<(), ConfigError> {
-    let has_cd = version > 2 && table.disks.last().is_some_and(|disk| disk.get_ref().can_change());
+fn check_disk_count(source: &Source, table: &GuestTable, version: HardwareVersion) -> Result<(), ConfigError> {
+    let has_drive = version.has(Capability::BuiltInCdDrive);
+    let has_cd = has_drive && table.disks.last().is_some_and(|disk| disk.get_ref().can_change());
     let Some(disk) = table.disks.get(DISKS_MAX + usize::from(has_cd)) else {
         return Ok(());
     };
     let fix = format!(
         "list at most {DISKS_MAX}, {} the CD",
-        if version > 2 { "besides" } else { "with" }
+        if has_drive { "besides" } else { "with" }
     );
     Err(source.wrong(disk, "guest.disk", format!("{} disks", table.disks.len()), fix))
 }
@@ -442,6 +448,18 @@ fn command_line(source: &Source, line: Option<&Spanned<String>>) -> Result<Strin
 }
 
 impl Guest {
+    /// Its hardware version, which is the first on other boards than the PC.
+    #[must_use]
+    pub fn version(&self) -> HardwareVersion {
+        self.board_options().version()
+    }
+
+    /// Whether its hardware version has `capability`.
+    #[must_use]
+    pub fn has(&self, capability: Capability) -> bool {
+        self.version().has(capability)
+    }
+
     /// How many disks the guest has, with the one for cloud-init, and without the CD in a built-in drive.
     #[must_use]
     pub fn disk_count(&self) -> usize {

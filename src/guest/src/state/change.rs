@@ -266,7 +266,8 @@ impl Guest {
 
     /// That of a new log.
     pub(crate) fn use_latest_revision(&mut self) {
-        self.machine.set_revision(Revision::of_new(self.machine.is_version_4()));
+        self.machine
+            .set_revision(Revision::of_new(self.machine.options().version()));
     }
 
     fn change_devices(&mut self) {

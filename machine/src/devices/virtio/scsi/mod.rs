@@ -63,9 +63,9 @@ struct Request<'a> {
 }
 
 impl Config {
-    /// Windows' driver takes the highest target and LUN for their numbers. So from hardware version 4 on both are 1.
-    fn new(is_version_4: bool) -> Config {
-        let (slots, highest, [sense, cdb]) = (u32::from(QUEUE_SIZE), u32::from(is_version_4), SIZES.map(u32::from));
+    /// Windows' driver takes the highest target and LUN for their numbers. So both are 1 where the controller `counts_units`.
+    fn new(counts_units: bool) -> Config {
+        let (slots, highest, [sense, cdb]) = (u32::from(QUEUE_SIZE), u32::from(counts_units), SIZES.map(u32::from));
         let words = [1, slots - 2, 0xffff, slots, 16, sense, cdb, highest << 16, highest];
         Config(words.map(u32::to_le_bytes).concat())
     }

@@ -1,6 +1,6 @@
 //! What both fuzzers share: a ROM with room for a plan, and the PC that runs the ROM.
 
-use machine::{AgreedTime, Boot, CpuModel, Definition, Entry, Grant, Input, Machine, Pc, Ticks, Version3};
+use machine::{AgreedTime, Boot, CpuModel, Definition, Entry, Grant, HardwareVersion, Input, Machine, Pc, Ticks};
 
 const MARK: u64 = 0x706c_616e_706c_616e;
 
@@ -12,10 +12,10 @@ pub fn planned(program: &Definition, plan: &[u8], cpu: CpuModel) -> Definition {
     };
     let place = rom.windows(8).position(|bytes| bytes == MARK.to_le_bytes()).unwrap() + 8;
     rom[place..][..plan.len()].copy_from_slice(plan);
-    let mut version = Version3::default();
-    version.is_version_4 = true;
-    definition.version_3 = Some(version);
-    definition.options.pc = Some(Pc { cpu, ..Pc::default() });
+    definition.options.pc = Some(Pc {
+        cpu,
+        ..Pc::of(HardwareVersion::V4)
+    });
     definition
 }
 

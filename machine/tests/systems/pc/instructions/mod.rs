@@ -18,7 +18,7 @@ mod verdict;
 use std::collections::{BTreeMap, BTreeSet};
 
 use iced_x86::{Code, CpuidFeature, EncodingKind, FlowControl};
-use machine::{CpuModel, Definition, Disturbance, Flush, Machine, Version3};
+use machine::{CpuModel, Definition, Disturbance, Flush, HardwareVersion, Machine};
 
 use super::programs::{is_emulated, is_printed_on_another_host};
 use crate::support::{rom, skip, with_v3};
@@ -279,11 +279,8 @@ fn hardware_version_4_adds_only_aes_and_pclmulqdq() {
     let Some(mut program) = program(CpuModel::V2) else {
         return;
     };
-    let [mut third, fourth] = [false, true].map(|is_version_4| {
-        let mut version = Version3::default();
-        version.is_version_4 = is_version_4;
-        program.version_3 = Some(version);
-        program.options.pc.get_or_insert_default();
+    let [mut third, fourth] = [HardwareVersion::V3, HardwareVersion::V4].map(|version| {
+        program.options.pc.get_or_insert_default().version = version;
         features(&program, CpuModel::V2)
     });
     third[0].1[0] ^= 1 << 25 | 1 << 1;
@@ -295,10 +292,7 @@ fn aes_of_hardware_version_4_is_the_same_twice_and_when_cut() {
     let Some(mut program) = program(CpuModel::V2) else {
         return;
     };
-    let mut version = Version3::default();
-    version.is_version_4 = true;
-    program.version_3 = Some(version);
-    program.options.pc.get_or_insert_default();
+    program.options.pc.get_or_insert_default().version = HardwareVersion::V4;
     let is_added = |code: &Code| matches!(code.cpuid_features(), [CpuidFeature::AES | CpuidFeature::PCLMULQDQ]);
     let (codes, mut values) = (
         Vec::from_iter(table(64).filter(is_added)),

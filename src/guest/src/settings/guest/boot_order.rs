@@ -1,7 +1,7 @@
 //! `boot_order` of `[guest]`.
 
-use machine::Version3;
 use machine::board::{Architecture, Board};
+use machine::{Capability, HardwareVersion, PcChoices};
 use serde::Serialize;
 
 use super::GuestTable;
@@ -15,7 +15,7 @@ pub struct BootDisk(pub u8);
 impl std::fmt::Display for BootDisk {
     fn fmt(&self, to: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self.0 {
-            Version3::CD_DRIVE => to.write_str("cdrom"),
+            PcChoices::CD_DRIVE => to.write_str("cdrom"),
             number => write!(to, "disk{number}"),
         }
     }
@@ -28,7 +28,11 @@ impl Serialize for BootDisk {
 }
 
 /// The key `cdrom` is not among the disks of `table` yet.
-pub(super) fn resolve(source: &Source, table: &GuestTable, version: u8) -> Result<Vec<BootDisk>, ConfigError> {
+pub(super) fn resolve(
+    source: &Source,
+    table: &GuestTable,
+    version: HardwareVersion,
+) -> Result<Vec<BootDisk>, ConfigError> {
     let Some(names) = table.boot_order.as_ref().filter(|names| !names.get_ref().is_empty()) else {
         return Ok(Vec::new());
     };
@@ -58,19 +62,19 @@ pub(super) fn resolve(source: &Source, table: &GuestTable, version: u8) -> Resul
 }
 
 /// The names that a boot order can have.
-fn known(table: &GuestTable, version: u8) -> Vec<(String, BootDisk)> {
-    let count = table.disks.len().min(Version3::CD_DRIVE.into()) as u8;
+fn known(table: &GuestTable, version: HardwareVersion) -> Vec<(String, BootDisk)> {
+    let count = table.disks.len().min(PcChoices::CD_DRIVE.into()) as u8;
     let mut known: Vec<_> = (0..count)
         .map(|number| (format!("disk{number}"), BootDisk(number)))
         .collect();
     let is_cd_last = table.cdrom.is_none() && table.disks.last().is_some_and(|disk| disk.get_ref().can_change());
-    if version < 3 {
+    if !version.has(Capability::BuiltInCdDrive) {
         known.extend(table.cdrom.iter().map(|_| ("cdrom".to_owned(), BootDisk(count))));
     } else {
         if let Some((_, last)) = known.last_mut().filter(|_| is_cd_last) {
-            *last = BootDisk(Version3::CD_DRIVE);
+            *last = BootDisk(PcChoices::CD_DRIVE);
         }
-        known.push(("cdrom".to_owned(), BootDisk(Version3::CD_DRIVE)));
+        known.push(("cdrom".to_owned(), BootDisk(PcChoices::CD_DRIVE)));
     }
     known
 }

@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use machine::disk::IMAGE_BYTES_MAX;
+use machine::{Capability, HardwareVersion};
 use serde::{Deserialize, Serialize};
 use toml::Spanned;
 
@@ -123,7 +124,11 @@ impl DiskTable {
     }
 }
 
-pub(super) fn resolve(source: &Source, disk: Spanned<DiskTable>, version: u8) -> Result<Disk, ConfigError> {
+pub(super) fn resolve(
+    source: &Source,
+    disk: Spanned<DiskTable>,
+    version: HardwareVersion,
+) -> Result<Disk, ConfigError> {
     let keys = disk.get_ref();
     if keys.image.is_none()
         && (keys.size_mb.is_none() || keys.is_cdrom() || keys.member.is_some() || keys.backing.is_some())
@@ -132,7 +137,8 @@ pub(super) fn resolve(source: &Source, disk: Spanned<DiskTable>, version: u8) ->
         return Err(source.wrong(&disk, "guest.disk", "missing field `image`", fix));
     }
     let mut disk = disk.into_inner();
-    let is_on_ahci = disk.is_sata_disk() || version > 2 && disk.is_cdrom() && disk.bus.is_some();
+    let is_on_ahci =
+        disk.is_sata_disk() || version.has(Capability::BuiltInCdDrive) && disk.is_cdrom() && disk.bus.is_some();
     let backing = disk.backing.take().map(several::all).into_iter().flatten();
     Ok(Disk {
         image: disk

@@ -5,7 +5,7 @@
 use std::ops::Range;
 
 use machine::board::{Architecture, Board, RAM_BYTES_MAX};
-use machine::{CpuModel, Pc, ScreenDevice, Screens};
+use machine::{Capability, CpuModel, HardwareVersion, Pc, ScreenDevice, Screens};
 use toml::Spanned;
 use uuid::Uuid;
 
@@ -16,7 +16,7 @@ use crate::settings::error::Source;
 use crate::settings::values::NicModel;
 
 /// The hardware version of a new PC.
-pub const PC_HARDWARE: u8 = 4;
+pub const PC_HARDWARE: u8 = HardwareVersion::V4 as u8;
 /// The model of its vCPUs.
 pub const PC_CPU: CpuModel = CpuModel::V3;
 
@@ -94,24 +94,35 @@ pub(super) fn version(
     source: &Source,
     table: &GuestTable,
     nics: &[Option<Spanned<NicModel>>],
-) -> Result<u8, ConfigError> {
+) -> Result<HardwareVersion, ConfigError> {
     let (Some(board), device) = (Board::find(&table.board), device_key(table, nics)) else {
-        return Ok(1);
+        return Ok(HardwareVersion::V1);
     };
-    let later = [(4, version_4::first_key(table)), (3, version_3::first_key(table))];
-    let (its_version, newest) = later.into_iter().find(|(_, key)| key.is_some()).unwrap_or_default();
+    let later = [
+        (HardwareVersion::V4, version_4::first_key(table)),
+        (HardwareVersion::V3, version_3::first_key(table)),
+    ];
+    let newest = later.into_iter().find_map(|(version, key)| Some((version, key?)));
     let model = (cpu(source, table)? != CpuModel::V2).then_some("guest.cpu");
     if board.architecture != Architecture::X86_64 {
         let version = table.hardware.as_ref().map(|it| ("guest.hardware", it.span()));
         let cpu = table.cpu.as_ref().map(|it| ("guest.cpu", it.span()));
-        return version.or(cpu).or(device).or(newest).map_or(Ok(1), |(key, place)| {
-            let what = format!("this is for the board pc-x86-64, not for {}", board.name);
-            Err(source.wrong(&Spanned::new(place, ()), key, what, "remove it"))
-        });
+        let newest = newest.map(|(_, key)| key);
+        return version
+            .or(cpu)
+            .or(device)
+            .or(newest)
+            .map_or(Ok(HardwareVersion::V1), |(key, place)| {
+                let what = format!("this is for the board pc-x86-64, not for {}", board.name);
+                Err(source.wrong(&Spanned::new(place, ()), key, what, "remove it"))
+            });
     }
     let key = device.map(|(key, _)| key).or(model).or(size_key(table, board));
-    let needed = newest.map(|(key, _)| (its_version, key)).or(key.map(|key| (2, key)));
-    let written = table.hardware.as_ref().map(|it| (it, it.get_ref().get() as u8));
+    let needed = newest
+        .map(|(version, (key, _))| (version, key))
+        .or(key.map(|key| (HardwareVersion::V2, key)));
+    let numbered = |number: u64| HardwareVersion::numbered(number as u8).expect("the key's bounds are versions");
+    let written = table.hardware.as_ref().map(|it| (it, numbered(it.get_ref().get())));
     match (written, needed) {
         (Some((place, version)), Some((needed, key))) if version < needed => {
             let what = format!("version {version} does not have what {key} asks for");
@@ -119,7 +130,7 @@ pub(super) fn version(
             Err(source.wrong(place, "guest.hardware", what, fix))
         }
         (Some((_, version)), _) | (None, Some((version, _))) => Ok(version),
-        (None, None) => Ok(1),
+        (None, None) => Ok(HardwareVersion::V1),
     }
 }
 
@@ -127,7 +138,7 @@ pub(super) fn version(
 pub(super) fn resolve(
     source: &Source,
     table: &GuestTable,
-    (machine, version): (&str, u8),
+    (machine, version): (&str, HardwareVersion),
     nics: &[Option<Spanned<NicModel>>],
 ) -> Result<Pc, ConfigError> {
     let disks = || table.disks.iter().map(Spanned::get_ref);
@@ -135,12 +146,12 @@ pub(super) fn resolve(
         .filter(|it| it.is_cdrom())
         .find_map(|it| place_of(&it.bus, Bus::Virtio).or(it.scsi_place()))
     {
-        let (what, fix) = match version {
-            2 => (
+        let (what, fix) = match version.has(Capability::BuiltInCdDrive) {
+            false => (
                 "virtio has no CD drives",
                 "remove it, or replace media with read_only = true",
             ),
-            _ => (
+            true => (
                 "only the built-in CD drive can be on virtio",
                 "remove it, and list this CD last",
             ),
@@ -150,8 +161,9 @@ pub(super) fn resolve(
     let models = nics
         .iter()
         .map(|model| model.as_ref().or(table.nic_model.as_ref()).map(Spanned::get_ref));
-    let has_cd = version > 2 && disks().next_back().is_some_and(DiskTable::can_change);
+    let has_cd = version.has(Capability::BuiltInCdDrive) && disks().next_back().is_some_and(DiskTable::can_change);
     Ok(Pc {
+        version,
         cpu: cpu(source, table)?,
         ahci: bits(disks().map(DiskTable::is_sata_disk)),
         cdroms: bits(

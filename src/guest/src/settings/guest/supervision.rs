@@ -3,6 +3,7 @@
 use std::fmt;
 use std::net::Ipv4Addr;
 
+use machine::{Capability, HardwareVersion};
 use serde::ser::{SerializeMap, Serializer};
 use serde::{Deserialize, Serialize};
 use toml::{Spanned, Table};
@@ -143,7 +144,11 @@ impl fmt::Display for Check {
 }
 
 /// `version`: of the guest's hardware.
-pub(super) fn resolve(source: &Source, table: &GuestTable, version: u8) -> Result<Supervision, ConfigError> {
+pub(super) fn resolve(
+    source: &Source,
+    table: &GuestTable,
+    version: HardwareVersion,
+) -> Result<Supervision, ConfigError> {
     Ok(Supervision {
         on_power_off: table.on_power_off,
         catch_up: table.catch_up,
@@ -152,7 +157,7 @@ pub(super) fn resolve(source: &Source, table: &GuestTable, version: u8) -> Resul
     })
 }
 
-fn check(source: &Source, at: &Spanned<CheckTable>, version: u8) -> Result<Check, ConfigError> {
+fn check(source: &Source, at: &Spanned<CheckTable>, version: HardwareVersion) -> Result<Check, ConfigError> {
     let table = at.get_ref();
     let wrong = |key: &str, what: &str, fix: &str| Err(source.wrong(at, &format!("guest.check.{key}"), what, fix));
     let reset_after_s = table.reset_after_s.map(|it| it.get() as u32);
@@ -177,7 +182,7 @@ fn check(source: &Source, at: &Spanned<CheckTable>, version: u8) -> Result<Check
     }
     let has_network = table.port.is_some() || table.nic.is_some() || table.address.or(table.from).is_some();
     let port = match (table.kind, table.port) {
-        (Kind::Agent, _) if version < 4 => {
+        (Kind::Agent, _) if !version.has(Capability::GuestAgent) => {
             let fix = "write hardware = 4 in [guest], or use type = \"tcp\"";
             return wrong("type", "only a PC of hardware version 4 has the agent's port", fix);
         }

@@ -4,7 +4,7 @@ use machine::board::{Architecture, Board};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use machine::Version3;
+use machine::{Capability, PcChoices};
 use serde::ser::{SerializeMap, Serializer};
 use toml::Spanned;
 
@@ -32,10 +32,11 @@ pub(super) fn first_key(table: &GuestTable) -> Option<(&'static str, Range<usize
     keys.into_iter().find_map(|(key, place)| Some((key, place?)))
 }
 
-pub(super) fn choices(source: &Source, table: &GuestTable, version: u8) -> Result<Version3, ConfigError> {
-    let mut chosen = Version3::default();
-    chosen.is_version_4 = version == 4;
-    chosen.lacks_rng = table.rng.as_ref().is_some_and(|it| !*it.get_ref());
+pub(super) fn choices(source: &Source, table: &GuestTable) -> Result<PcChoices, ConfigError> {
+    let mut chosen = PcChoices {
+        lacks_rng: table.rng.as_ref().is_some_and(|it| !*it.get_ref()),
+        ..PcChoices::default()
+    };
     if let Some(text) = &table.rtc_offset {
         let what = format!("{:?} is not an offset from UTC", text.get_ref());
         let wrong = || {
@@ -50,7 +51,7 @@ pub(super) fn choices(source: &Source, table: &GuestTable, version: u8) -> Resul
     }
     if let Some(text) = &table.boot_loader {
         let path = format!("\\{}", text.get_ref().replace('/', "\\").trim_start_matches('\\'));
-        if !Version3::is_boot_loader(&path) || !path.to_ascii_lowercase().ends_with(".efi") {
+        if !PcChoices::is_boot_loader(&path) || !path.to_ascii_lowercase().ends_with(".efi") {
             let what = format!("{:?} is not the path of an EFI program", text.get_ref());
             let fix = "write its path on the EFI system partition, in ASCII, such as \"/EFI/debian/shimx64.efi\"";
             return Err(source.wrong(text, "guest.boot_loader", what, fix));
@@ -83,7 +84,7 @@ fn minutes(text: &str) -> Option<i16> {
 }
 
 /// Writes the keys of the file.
-pub(super) fn serialize<S: Serializer>(chosen: &Version3, to: S) -> Result<S::Ok, S::Error> {
+pub(super) fn serialize<S: Serializer>(chosen: &PcChoices, to: S) -> Result<S::Ok, S::Error> {
     let mut keys = to.serialize_map(None)?;
     if chosen.lacks_rng {
         keys.serialize_entry("rng", &false)?;
@@ -105,8 +106,8 @@ pub(super) fn serialize<S: Serializer>(chosen: &Version3, to: S) -> Result<S::Ok
 impl Guest {
     /// What it has chosen, if it is a PC of hardware version 3 or 4.
     #[must_use]
-    pub fn version_3(&self) -> Option<&Version3> {
-        (self.hardware >= Some(3)).then_some(&self.choices)
+    pub fn version_3(&self) -> Option<&PcChoices> {
+        self.has(Capability::Choices).then_some(&self.choices)
     }
 
     /// Whether its board is a PC, of any hardware version.
@@ -119,6 +120,9 @@ impl Guest {
     #[must_use]
     pub fn cd(&self) -> Option<&Disk> {
         let can_change = |disk: &&Disk| disk.media == Some(Media::Cdrom) && disk.bus.is_none();
-        self.version_3().and(self.disks.last().filter(can_change))
+        self.disks
+            .last()
+            .filter(can_change)
+            .filter(|_| self.has(Capability::BuiltInCdDrive))
     }
 }

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use machine::Version3;
+use machine::PcChoices;
 use serde::Deserialize;
 use toml::Spanned;
 
@@ -22,7 +22,7 @@ pub(super) struct SmbiosTable {
     family: Option<Spanned<String>>,
 }
 
-/// The strings that are written, with their places in [`Version3::SMBIOS_KEYS`].
+/// The strings that are written, with their places in [`PcChoices::SMBIOS_KEYS`].
 fn strings(table: &GuestTable) -> impl Iterator<Item = (usize, &Spanned<String>)> {
     let all = table.smbios.iter();
     let all = all.flat_map(|it| {
@@ -54,7 +54,7 @@ pub(super) fn first_key(table: &GuestTable) -> Option<(&'static str, Range<usize
 }
 
 /// Adds what they say to the `chosen`. There are few enough disks.
-pub(super) fn choose(source: &Source, table: &GuestTable, chosen: &mut Version3) -> Result<(), ConfigError> {
+pub(super) fn choose(source: &Source, table: &GuestTable, chosen: &mut PcChoices) -> Result<(), ConfigError> {
     for (number, disk) in (0_u8..).zip(table.disks.iter().map(Spanned::get_ref)) {
         let is_scsi = disk.scsi_place().is_some();
         chosen.scsi |= u8::from(is_scsi) << number;
@@ -63,10 +63,10 @@ pub(super) fn choose(source: &Source, table: &GuestTable, chosen: &mut Version3)
         if disk.is_cdrom() {
             return Err(source.wrong(serial, key, "a CD has no serial number", "remove it"));
         }
-        if !Version3::is_serial(text, is_scsi) {
+        if !PcChoices::is_serial(text, is_scsi) {
             let fix = format!(
                 "write 1 to {} printable ASCII characters",
-                Version3::serial_bytes_max(is_scsi)
+                PcChoices::serial_bytes_max(is_scsi)
             );
             return Err(source.wrong(
                 serial,
@@ -82,11 +82,11 @@ pub(super) fn choose(source: &Source, table: &GuestTable, chosen: &mut Version3)
         chosen.serials.insert(number, text.clone());
     }
     for (place, text) in strings(table) {
-        if !Version3::is_smbios_string(text.get_ref()) {
-            let key = format!("guest.smbios.{}", Version3::SMBIOS_KEYS[place]);
+        if !PcChoices::is_smbios_string(text.get_ref()) {
+            let key = format!("guest.smbios.{}", PcChoices::SMBIOS_KEYS[place]);
             let fix = format!(
                 "write 1 to {} bytes without control characters, or remove it",
-                Version3::SMBIOS_BYTES_MAX
+                PcChoices::SMBIOS_BYTES_MAX
             );
             return Err(source.wrong(
                 text,

@@ -14,7 +14,7 @@ mod wall_clock;
 #[cfg(test)]
 mod test;
 
-use machine::{AGENT_PORT, Activity, FrameOut, Input, Machine, SerialOut, SnapshotAction};
+use machine::{AGENT_PORT, Activity, Capability, FrameOut, Input, Machine, SerialOut, SnapshotAction};
 use quorate_membership::report::GuestTrouble;
 use serde::{Deserialize, Serialize};
 
@@ -123,7 +123,7 @@ impl Supervisor {
             ..Moment::default()
         };
         let settings = devices.map(|it| it.extension.supervision.clone()).unwrap_or_default();
-        Supervisor::new(settings, machine.is_version_4(), moment)
+        Supervisor::new(settings, machine.has(Capability::GuestAgent), moment)
     }
 
     pub(super) fn is_replicated(&self) -> bool {
@@ -160,7 +160,7 @@ impl Supervisor {
         let (now, is_off) = (moment.now, machine.activity() == Activity::Stopped);
         self.follow(
             devices.map_or(&Supervision::default(), |it| &it.extension.supervision),
-            machine.is_version_4(),
+            machine.has(Capability::GuestAgent),
             moment,
         );
         let has_paused = self.clock.advance(moment);
@@ -226,7 +226,7 @@ impl Supervisor {
             self.start_anew(now);
         }
         // A microcontroller has no clock that outlasts a reset.
-        if ended.has_booted && (machine.is_version_4() || !machine.has_real_time_clock()) {
+        if ended.has_booted && (machine.has(Capability::RealTime) || !machine.has_real_time_clock()) {
             self.clock.note_right();
         }
         self.power.finish(ended, is_off, now);

@@ -7,16 +7,13 @@ use super::*;
 
 /// The machine's digest after entries with these terms and ids. Its firmware only halts.
 fn after(entries: &[(u64, u128)]) -> machine::Digest {
-    let mut choices = machine::Version3::default();
-    choices.is_version_4 = true;
     let mut pc = Definition {
         board: "pc-x86-64".into(),
-        version_3: Some(choices),
         boot: machine::Boot::Firmware(vec![0xf4; 256 << 10]),
         ram_bytes: 64 << 20,
         ..definition()
     };
-    pc.options.pc = Some(machine::Pc::default());
+    pc.options.pc = Some(machine::Pc::of(machine::HardwareVersion::V4));
     let mut last = Entry::genesis([7; 32], AgreedTime(0));
     let mut guest = Guest::new(&pc, &[], None, &last).unwrap();
     for (term, id) in entries {

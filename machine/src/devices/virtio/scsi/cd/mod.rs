@@ -26,11 +26,11 @@ pub(crate) struct ScsiCd {
 }
 
 impl ScsiCd {
-    pub fn new(disc: &Disk, is_version_4: bool) -> Result<Self, DiskError> {
+    pub fn new(disc: &Disk, counts_units: bool) -> Result<Self, DiskError> {
         Ok(ScsiCd {
             disc: Overlay::new(disc)?,
             drive: Cdrom::default(),
-            config: Config::new(is_version_4),
+            config: Config::new(counts_units),
         })
     }
 

@@ -1,22 +1,15 @@
-//! Hardware versions 3 and 4 of `pc-x86-64`, and what they leave open.
+//! What the later hardware versions of `pc-x86-64` leave open.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-pub(crate) const NAME: &str = "pc-x86-64,hardware=";
+use super::{Capability, HardwareVersion};
 
-/// The number of the guest agent's serial port in inputs and outputs. It leaves room for further UARTs.
-pub const AGENT_PORT: u8 = 8;
-
-/// The rate of the time stamp counter, which is 1 GHz before version 4. Windows Server asks for 1.4 GHz.
-pub(crate) const VERSION_4_GHZ: u8 = 2;
-
-/// A PC that has all of version 2, and what drivers of other systems than Linux expect.
+/// What a PC with [`Capability::Choices`] has chosen. Every other machine has the default.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct Version3 {
-    /// It has all that docs/reference/guests.md lists for version 4.
+pub struct PcChoices {
+    /// Nothing reads this field: the version is [`crate::Pc::version`].
     pub is_version_4: bool,
     /// It has no RNG.
     pub lacks_rng: bool,
@@ -24,15 +17,15 @@ pub struct Version3 {
     pub rtc_offset_minutes: i16,
     /// The EFI program for which UEFI has a boot entry from the start, as in `\EFI\debian\shimx64.efi`.
     pub boot_loader: Option<String>,
-    /// Of version 4: a bit for each disk that is on virtio-scsi.
+    /// With [`Capability::ScsiDisks`]: a bit for each disk that is on virtio-scsi.
     pub scsi: u8,
-    /// Of version 4: the serial numbers of some disks, by the disks' numbers.
+    /// With [`Capability::ChosenIdentity`]: the serial numbers of some disks, by the disks' numbers.
     pub serials: BTreeMap<u8, String>,
-    /// Of version 4: the strings of SMBIOS that [`Version3::SMBIOS_KEYS`] names, where they differ from the board's.
+    /// With [`Capability::ChosenIdentity`]: the strings of [`PcChoices::SMBIOS_KEYS`], where they differ from the board's.
     pub smbios: [Option<String>; 6],
 }
 
-impl Version3 {
+impl PcChoices {
     /// Stands for the built-in CD drive in a boot order.
     pub const CD_DRIVE: u8 = u8::MAX;
     /// The strings of the system (SMBIOS 2.8, 7.2), in their order there.
@@ -40,8 +33,11 @@ impl Version3 {
     /// Of one such string.
     pub const SMBIOS_BYTES_MAX: usize = 64;
 
-    /// The board as digests have it. As in QEMU's `-M`, the choices follow its name: `pc-x86-64,hardware=3,rng=off`.
-    pub fn board(&self) -> String {
+    /// The `board` as digests have it. As in QEMU's `-M`, the choices follow its name: `pc-x86-64,hardware=3,rng=off`.
+    pub fn digested_board(&self, board: &str, version: HardwareVersion) -> String {
+        if !version.has(Capability::Choices) {
+            return board.to_owned();
+        }
         let choices = [
             self.lacks_rng.then(|| ",rng=off".to_owned()),
             (self.rtc_offset_minutes != 0).then(|| format!(",rtc={}", self.rtc_offset_minutes)),
@@ -51,7 +47,7 @@ impl Version3 {
         let quoted = |key: &str, text: &str| format!(",{key}={}", text.replace('%', "%25").replace(',', "%2C"));
         let serials = self.serials.iter().map(|(disk, it)| quoted(&format!("disk{disk}"), it));
         let strings = self.smbios_strings().map(|(key, it)| quoted(key, it));
-        let name = format!("{NAME}{}", if self.is_version_4 { 4 } else { 3 });
+        let name = format!("{board},hardware={version}");
         let all = choices.into_iter().flatten().chain(serials).chain(strings);
         all.fold(name, |text, choice| text + &choice)
     }
@@ -83,11 +79,12 @@ impl Version3 {
         (1..=Self::SMBIOS_BYTES_MAX).contains(&text.len()) && !text.contains(char::is_control)
     }
 
-    /// Whether its hardware version has all that it chooses, and all texts fit.
-    pub(crate) fn is_sound(&self) -> bool {
-        let needs_version_4 = self.scsi != 0 || !self.serials.is_empty() || self.smbios_strings().next().is_some();
+    /// Whether `version` has the buses and the identity that are chosen, and all texts fit.
+    pub(crate) fn is_sound(&self, version: HardwareVersion) -> bool {
+        let has_identity = !self.serials.is_empty() || self.smbios_strings().next().is_some();
         let fits = |(disk, text): (&u8, &String)| Self::is_serial(text, self.is_scsi((*disk).into()));
-        (self.is_version_4 || !needs_version_4)
+        (self.scsi == 0 || version.has(Capability::ScsiDisks))
+            && (!has_identity || version.has(Capability::ChosenIdentity))
             && self.serials.iter().all(fits)
             && self.smbios_strings().all(|(_, text)| Self::is_smbios_string(text))
     }

@@ -1,5 +1,6 @@
 //! Reads a host's files, and gives types to what [`Sources::resolve`] makes of them.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -9,7 +10,7 @@ use tracing::warn;
 use super::cluster_at::ClusterAt;
 use super::error::Source;
 use super::node::NodeFile;
-use super::sources::{Edit, EditState, Resolved, Sources, Text};
+use super::sources::{Edit, EditState, Resolved, Sources, Text, with_keys_of};
 use super::{Config, ConfigError, LoggedSettings, Moves, SharedSettings, Store, cluster, node};
 
 /// The settings of a node's host.
@@ -28,6 +29,8 @@ pub struct Pending {
     pub next: Config,
     /// All edits that are not in force.
     pub edits: Vec<Edit>,
+    /// The tables whose edits [`Settings::in_force`] has all the same, because the running ones do not fit this host's files.
+    pub forced: Vec<String>,
     /// The store that the files name, if the machine has moved from there.
     pub former_store: Option<Store>,
 }
@@ -94,19 +97,53 @@ impl Files {
         sources.run.settings = running.map(Text).or(sources.run.settings);
         let Resolved { in_force, next, edits } = sources.resolve();
         let (next, former_store) = self.after_moves(self.with_written_store(&next)?)?;
-        // An edit may follow a file that was renamed, or a change of node.toml. Then no command could work without it.
-        let has_files = |it: &Config| {
-            it.cluster.guest == next.cluster.guest || it.cluster.guest.clone().files_mut().all(|file| file.exists())
-        };
-        let in_force = (in_force != next.shared).then(|| self.with(&in_force).ok().filter(has_files));
+        let (in_force, forced) = self.in_force(&in_force, &next);
         Ok(Settings {
-            in_force: in_force.flatten().unwrap_or_else(|| next.clone()),
+            in_force,
             pending: Pending {
                 next,
                 edits,
+                forced,
                 former_store,
             },
         })
+    }
+
+    /// The `running` settings, and [`Pending::forced`]. An edit may follow a renamed file, or a change of `node.toml`. No command could
+    /// work without such an edit, so its table comes from the `next` settings, with a warning. No other edit counts.
+    fn in_force(&self, running: &SharedSettings, next: &Config) -> (Config, Vec<String>) {
+        if *running == next.shared {
+            return (next.clone(), Vec::new());
+        }
+        let next_files = Vec::from_iter(next.cluster.guest.clone().files_mut().map(|file| file.clone()));
+        let usable = |shared: &SharedSettings| -> Result<Config, String> {
+            let config = self.with(shared).map_err(|error| error.to_string())?;
+            let mut guest = config.cluster.guest.clone();
+            let lost = guest
+                .files_mut()
+                .find(|file| !next_files.contains(file) && !file.exists());
+            lost.map_or(Ok(config), |file| Err(format!("{} does not exist", file.display())))
+        };
+        let why = match usable(running) {
+            Ok(config) => return (config, Vec::new()),
+            Err(why) => why,
+        };
+        let (mut config, mut forced) = (next.clone(), Vec::new());
+        let keys = BTreeSet::from_iter(running.0.keys().chain(next.shared.0.keys()));
+        for key in keys
+            .into_iter()
+            .filter(|key| running.0.get(*key) != next.shared.0.get(*key))
+        {
+            match usable(&with_keys_of(config.shared.clone(), running, &[key.as_str()])) {
+                Ok(unedited) => config = unedited,
+                Err(_) => forced.push(key.clone()),
+            }
+        }
+        let tables = forced.join(", ");
+        warn!(
+            "the settings in force do not fit this host ({why}), so this command uses the pending edits of: {tables}"
+        );
+        (config, forced)
     }
 
     /// This host's settings, if the `shared` ones were in force.

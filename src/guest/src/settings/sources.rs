@@ -125,7 +125,7 @@ impl Sources {
         let made = log.into_iter().flat_map(|log| log.base.0.differences(&self.file));
         edits.extend(made.filter(is_dropped).map(with(EditState::LacksNodes)));
         Resolved {
-            in_force: repaired(running.clone(), &next),
+            in_force: with_keys_of(running.clone(), &next, &["node", WITNESSES]),
             next,
             edits,
         }
@@ -189,15 +189,15 @@ impl Sources {
     }
 }
 
-/// The `running` settings with the hosts of the `next` ones.
-fn repaired(mut running: SharedSettings, next: &SharedSettings) -> SharedSettings {
-    for key in ["node", WITNESSES] {
-        match next.0.get(key) {
-            Some(hosts) => running.0.insert(key.to_owned(), hosts.clone()),
-            None => running.0.remove(key),
+/// The `settings` with these `keys` of the `other` ones.
+pub(super) fn with_keys_of(mut settings: SharedSettings, other: &SharedSettings, keys: &[&str]) -> SharedSettings {
+    for &key in keys {
+        match other.0.get(key) {
+            Some(value) => settings.0.insert(key.to_owned(), value.clone()),
+            None => settings.0.remove(key),
         };
     }
-    running
+    settings
 }
 
 /// Whether the log has by its hash what the file names by its path.

@@ -79,7 +79,31 @@ fn commands_see_no_edit_unless_it_follows_a_renamed_file() {
     assert_eq!((in_force.cluster, in_force.taps.len()), (before, 1));
     assert_eq!((pending.next.taps.len(), pending.edits.len()), (2, 2));
     fs::remove_file(host.file.with_file_name("guest.elf")).unwrap();
-    assert_eq!(host.in_force(), pending.next);
+    assert!(pending.forced.is_empty());
+    let Settings { in_force, pending } = Settings::load(&host.file).unwrap();
+    let Config { cluster, taps, .. } = in_force;
+    assert_eq!(pending.forced, ["guest"]);
+    assert_eq!(cluster.guest.boot, pending.next.cluster.guest.boot);
+    assert_eq!(
+        (cluster.networks.len(), taps.len()),
+        (1, 1),
+        "the second NIC is pending"
+    );
+}
+
+#[test]
+fn an_edit_that_follows_node_toml_puts_no_other_edit_into_force() {
+    let host = Host::new();
+    let before = host.in_force().cluster;
+    let edited = CLUSTER.replace("203.0.113.10", "203.0.113.20") + "[timing]\nlease_ms = 2000";
+    host.write("cluster.toml", &edited);
+    let uplink = "[[uplink]]\nlink = 'eth1'\ngateway = '192.0.2.254'\nexternal = ['203.0.113.20']";
+    host.write("node.toml", &format!("{NODE}{uplink}"));
+    let Settings { in_force, pending } = Settings::load(&host.file).unwrap();
+    assert_eq!(pending.forced, ["network"]);
+    assert_eq!(in_force.cluster.networks, pending.next.cluster.networks);
+    assert_eq!(in_force.cluster.timing, before.timing);
+    assert_ne!(pending.next.cluster.timing, before.timing);
 }
 
 #[test]

@@ -15,7 +15,7 @@ mod xml;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use encoding_rs::{Encoding, WINDOWS_1252};
+use encoding_rs::{Encoding, UTF_8};
 
 use self::part::Part;
 use crate::contents::start;
@@ -226,18 +226,12 @@ fn short(text: &str) -> String {
 pub(crate) fn text(file: &dyn Contents) -> std::io::Result<String> {
     let mut bytes = vec![0; file.bytes().min(TEXT_BYTES_MAX) as usize];
     file.read(0, &mut bytes)?;
-    Ok(decode(&bytes).trim_start_matches('\u{feff}').to_owned())
+    Ok(decode(&bytes).into_owned())
 }
 
-/// Windows' tools write UTF-16, and VMware's the system's code page.
+/// A byte order mark counts first, as Windows' tools write one for UTF-16. VMware's tools declare the system's code page.
 fn decode(bytes: &[u8]) -> Cow<'_, str> {
-    let fallback = || str::from_utf8(bytes).map_or(WINDOWS_1252, |_| encoding_rs::UTF_8);
-    // Editors save a file as UTF-8 and leave its declaration. Western text is hardly ever valid UTF-8 by chance.
-    let declared = declared_encoding(bytes).filter(|it| *it != WINDOWS_1252);
-    match declared.map(|it| it.decode(bytes)) {
-        Some((text, _, false)) => text,
-        _ => fallback().decode(bytes).0,
-    }
+    declared_encoding(bytes).unwrap_or(UTF_8).decode(bytes).0
 }
 
 /// The encoding that a `.vmx`, a VMDK's descriptor or an XML declaration names.

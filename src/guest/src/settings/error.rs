@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 use toml::de::{DeTable, Deserializer};
 use toml::{Spanned, Table};
 
-use super::spelling::{UNRESOLVED, respell};
+use super::spelling::{SpellingError, respell};
 
 /// Why the settings cannot be used. `Display` shows the position and the problem; [`ConfigError::fix`] shows the solution.
 #[derive(Debug, thiserror::Error)]
@@ -39,6 +39,9 @@ pub enum ConfigError {
         /// What to do.
         fix: String,
     },
+    /// The cause of this error is a host's name, which a name server may know later.
+    #[error(transparent)]
+    Unresolved(Box<ConfigError>),
     /// The cluster's key file is there but of no use.
     #[error("{}: {what}", file.display())]
     Key {
@@ -95,6 +98,7 @@ impl ConfigError {
             ConfigError::Read { fix, .. } | ConfigError::Key { fix, .. } | ConfigError::Unusable { fix, .. } => fix,
             ConfigError::OtherFile { .. } => "copy the right file to this host, or correct the hash on all of them",
             ConfigError::At { fix, .. } => fix,
+            ConfigError::Unresolved(error) => error.fix(),
             ConfigError::Misfit { fix, .. } => fix,
             ConfigError::Differs { .. } => {
                 "restore the old settings and files: they cannot change after the machine's first start. \
@@ -106,7 +110,7 @@ impl ConfigError {
     /// Whether the cause is a host's name, which a name server may know later.
     #[must_use]
     pub fn is_unresolved(&self) -> bool {
-        matches!(self, ConfigError::At { what, .. } | ConfigError::Misfit { what, .. } if what.contains(UNRESOLVED))
+        matches!(self, ConfigError::Unresolved(_))
     }
 
     /// Whether the cause is a missing permission.
@@ -193,8 +197,13 @@ impl Source {
     /// Its values, however they are spelled.
     pub(super) fn parse<T: DeserializeOwned>(&self) -> Result<T, ConfigError> {
         let mut table = DeTable::parse(&self.text).map_err(|error| self.refusal(error))?;
-        let misspelt = |(span, key, what)| self.error(span, Some(key), what, "correct the value".to_owned());
-        respell("", table.get_mut()).map_err(misspelt)?;
+        respell("", table.get_mut()).map_err(|(span, key, why)| {
+            let error = self.error(span, Some(key), why.to_string(), "correct the value".to_owned());
+            match why {
+                SpellingError::Unresolved(_) => ConfigError::Unresolved(Box::new(error)),
+                SpellingError::Wrong(_) => error,
+            }
+        })?;
         T::deserialize(Deserializer::from(table)).map_err(|error| self.refusal(error))
     }
 

@@ -6,10 +6,10 @@ use std::ops::Range;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
+use SpellingError::Wrong;
+
 /// Where nodes reach each other, if nothing else is said.
 pub const PEER_PORT: u16 = 7100;
-/// Ends the error about a name that may be resolved later.
-pub(super) const UNRESOLVED: &str = "cannot be resolved";
 /// Names appear in file names, SQL and metrics.
 const NAME_BYTES_MAX: usize = 32;
 /// What a name of a machine, a node or an operator must be like.
@@ -57,6 +57,17 @@ const SWITCHES: &[&str] = &[
     "read_only",
     "settings_from_log",
 ];
+
+/// Why a value has no clean form.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum SpellingError {
+    /// A name server may know this name later.
+    #[error("the host name {0:?} cannot be resolved")]
+    Unresolved(String),
+    /// What is wrong with the value.
+    #[error("{0}")]
+    Wrong(String),
+}
 
 /// Whether `text` follows the [`NAME_RULE`].
 #[must_use]
@@ -118,6 +129,10 @@ fn time(text: &str, unit_ns: u128, unit: &str) -> Result<u64, String> {
 /// # Errors
 /// It is neither, or the name has no address, or several.
 pub fn address(text: &str, usual_port: u16) -> Result<SocketAddr, String> {
+    resolve(text, usual_port).map_err(|error| error.to_string())
+}
+
+fn resolve(text: &str, usual_port: u16) -> Result<SocketAddr, SpellingError> {
     let text = text.trim();
     let bare = text
         .strip_prefix('[')
@@ -137,24 +152,24 @@ pub fn address(text: &str, usual_port: u16) -> Result<SocketAddr, String> {
     let is_name = last_label.contains(|c: char| c.is_ascii_alphabetic())
         && name.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c));
     let (true, Ok(port)) = (is_name, port) else {
-        return Err(format!(
+        return Err(Wrong(format!(
             "{text:?} is not an address, such as 192.0.2.1, host.example.org or [2001:db8::1]:{usual_port}"
-        ));
+        )));
     };
     let mut found: Vec<SocketAddr> = (name, port).to_socket_addrs().into_iter().flatten().collect();
     found.sort_unstable();
     found.dedup();
     match found[..] {
-        [] => Err(format!("the host name {name:?} {UNRESOLVED}")),
+        [] => Err(SpellingError::Unresolved(name.to_owned())),
         // Debian's installer writes that for a host's own name.
-        [first, ..] if first.ip() == Ipv4Addr::new(127, 0, 1, 1) => Err(format!(
+        [first, ..] if first.ip() == Ipv4Addr::new(127, 0, 1, 1) => Err(Wrong(format!(
             "{name:?} is 127.0.1.1 in /etc/hosts, which other hosts cannot reach: write the IP address"
-        )),
-        [first, second, ..] if first.is_ipv4() == second.is_ipv4() => Err(format!(
+        ))),
+        [first, second, ..] if first.is_ipv4() == second.is_ipv4() => Err(Wrong(format!(
             "{name:?} has several addresses ({}, {}): write one of them",
             first.ip(),
             second.ip()
-        )),
+        ))),
         [first, ..] => Ok(first),
     }
 }
@@ -184,7 +199,7 @@ pub(super) fn log_filter(text: &str) -> Result<String, String> {
 }
 
 /// A value that has no clean form: where it is, its key, and what is wrong.
-pub(super) type Misspelt = (Range<usize>, String, String);
+pub(super) type Misspelt = (Range<usize>, String, SpellingError);
 
 /// Gives all values of the table at `path` their clean form. They keep their places in the file, for later errors.
 pub(super) fn respell(path: &str, table: &mut DeTable<'_>) -> Result<(), Misspelt> {
@@ -229,7 +244,7 @@ fn respell_value(path: &str, key: &str, value: &mut Spanned<DeValue<'_>>) -> Res
     Ok(())
 }
 
-fn clean(path: &str, key: &str, written: &str) -> Result<String, String> {
+fn clean(path: &str, key: &str, written: &str) -> Result<String, SpellingError> {
     let text = written.trim();
     let port = match path {
         "metrics.listen" => 9464,
@@ -239,36 +254,38 @@ fn clean(path: &str, key: &str, written: &str) -> Result<String, String> {
     };
     Ok(match key {
         // As Go's programs have it.
-        "listen" if text.rfind(':') == Some(0) => address(&format!("0.0.0.0{text}"), port)?.to_string(),
-        "peer" | "listen" => address(text, port)?.to_string(),
+        "listen" if text.rfind(':') == Some(0) => resolve(&format!("0.0.0.0{text}"), port)?.to_string(),
+        "peer" | "listen" => resolve(text, port)?.to_string(),
         "dns" | "external" | "forward" if text.contains(',') => {
-            return Err(format!("{text:?} has a comma; write a list, as in [\"A\", \"B\"]"));
+            return Err(Wrong(format!(
+                "{text:?} has a comma; write a list, as in [\"A\", \"B\"]"
+            )));
         }
         "dns" | "external" | "gateway" if text.contains('/') => {
-            return Err(format!("write {text:?} without its prefix length"));
+            return Err(Wrong(format!("write {text:?} without its prefix length")));
         }
         "backing" | "cdrom" | "firmware" | "image" | "initramfs" | "kernel" | "saved" | "vga_bios"
             if text.is_empty() =>
         {
-            return Err("the path is empty".to_owned());
+            return Err(Wrong("the path is empty".to_owned()));
         }
         // These count 1,000,000 bytes.
         "keep_mb" | "log_max_mb" if text.ends_with(char::is_alphabetic) => {
-            (mebibytes(text)?.saturating_mul(1 << 20) / 1_000_000).to_string()
+            (mebibytes(text).map_err(Wrong)?.saturating_mul(1 << 20) / 1_000_000).to_string()
         }
         "blake3" | "dns" | "external" | "gateway" | "gateway_mac" | "guest" | "key" | "mac" | "prefix" => {
             text.to_owned()
         }
         // A key's other spaces are on the guest's disk, which must stay the same.
-        "ssh_keys" => written.trim_matches(['\u{feff}', '\r', '\n']).to_owned(),
+        "ssh_keys" => written.trim_matches(['\r', '\n']).to_owned(),
         _ if WORDS.contains(&key) => text.to_ascii_lowercase().replace('_', "-"),
-        _ if key.ends_with("_mb") => mebibytes(text)?.to_string(),
+        _ if key.ends_with("_mb") => mebibytes(text).map_err(Wrong)?.to_string(),
         _ if key.contains("_bytes_") => size(text, 0)
-            .ok_or_else(|| format!("{text:?} is not a size, such as 1M"))?
+            .ok_or_else(|| Wrong(format!("{text:?} is not a size, such as 1M")))?
             .to_string(),
         _ if key.ends_with("_per_s") || key.ends_with("_mbit_s") => text.to_owned(),
-        _ if key.ends_with("_ms") => time(text, 1_000_000, "milliseconds")?.to_string(),
-        _ if key.ends_with("_s") => time(text, 1_000_000_000, "seconds")?.to_string(),
+        _ if key.ends_with("_ms") => time(text, 1_000_000, "milliseconds").map_err(Wrong)?.to_string(),
+        _ if key.ends_with("_s") => time(text, 1_000_000_000, "seconds").map_err(Wrong)?.to_string(),
         _ => written.to_owned(),
     })
 }

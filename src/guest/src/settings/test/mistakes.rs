@@ -226,3 +226,16 @@ fn mistakes_in_the_node_are_named_with_line_column_and_key() {
     ];
     check_mistakes(&inline(), mistakes, |text| node(text).map(drop));
 }
+
+/// A service starts again after an unresolved name, and must not do so after another mistake.
+#[test]
+fn a_mistake_that_quotes_the_words_of_an_unresolved_name_is_none() {
+    let error = cluster(&CLUSTER.replace("192.0.2.1:7100", "cannot be resolved")).unwrap_err();
+    assert!(
+        error
+            .to_string()
+            .contains("node.peer: \"cannot be resolved\" is not an address"),
+        "{error}"
+    );
+    assert!(!error.is_unresolved());
+}

@@ -91,6 +91,7 @@ pub fn always_plays(definition: &Definition, script: Script, cut: usize) -> Stri
         stop_every: 1_000_000,
         flush: Flush::Translations,
     };
+    let cut = cut.min(reference.1.len().div_ceil(2)); // a short boot is cut, too
     let (text, digests) = play(definition, script, Some(disturbance), cut);
     let differs = digests.iter().zip(&reference.1).position(|(one, other)| one != other);
     assert_eq!((&text, differs), (&reference.0, None));

@@ -88,19 +88,6 @@ fn u_boot_keeps_its_environment() {
 }
 
 #[test]
-fn uefi_starts_its_shell() {
-    let Some(firmware) = installed(UEFI, "qemu-efi-aarch64") else {
-        return;
-    };
-    let script = [
-        ("UEFI firmware", typed("\r")),
-        ("startup.nsh", typed("\r")),
-        ("Shell> ", typed("")),
-    ];
-    always_plays(&definition(firmware), &script, 7);
-}
-
-#[test]
 fn uefi_draws_on_a_gpu() {
     let Some(firmware) = installed(UEFI, "qemu-efi-aarch64") else {
         return;

@@ -184,12 +184,6 @@ fn access_flags_do_not_depend_on_translations() {
     }
 }
 
-/// Where the engine uses instructions that not every host has.
-#[test]
-fn a_host_without_extensions_computes_the_same() {
-    on_another_host("arm64::programs_print_what_they_should");
-}
-
 /// The output of one of these tests on a host without extensions.
 fn on_another_host(test: &str) -> Option<String> {
     let output = another_host()?.args(["--exact", test, "--nocapture"]).output().unwrap();
@@ -198,11 +192,11 @@ fn on_another_host(test: &str) -> Option<String> {
     Some(text)
 }
 
-/// The state in which a program ends, as a line. `None` where it cannot be built.
+/// What a program prints, and the state in which it ends, as a line. `None` where it cannot be built.
 fn last_state(name: &str) -> Option<String> {
     let mut machine = Machine::new(&image(name)?).unwrap();
-    run_to_end(&mut machine, MS);
-    Some(format!("state of {name}: {:02x?}", machine.digest()))
+    let (text, _) = run_to_end(&mut machine, MS);
+    Some(format!("state of {name} after {text:?}: {:02x?}", machine.digest()))
 }
 
 /// For a host to compare with another one. `vectors` shows where blocks end.
@@ -214,6 +208,7 @@ fn programs_end_in_these_states() {
     }
 }
 
+/// The engine uses instructions that not every host has.
 #[test]
 fn programs_end_in_the_same_states_on_another_host() {
     let Some(there) = on_another_host("arm64::programs_end_in_these_states") else {

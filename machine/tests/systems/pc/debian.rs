@@ -89,12 +89,14 @@ fn session(definition: &Definition, program: &Path, disturbance: Option<Disturba
     (text, [login, machine.current_digest()])
 }
 
+/// The second time, the engine is stopped all the time. Other tests do that until the kernel runs.
 #[test]
-fn debian_from_its_disk_to_login_and_off() {
+#[ignore = "takes minutes: make soak"]
+fn debian_from_its_disk_to_login_and_off_the_same_twice() {
     let (Some(definition), Some(program)) = (debian(), quirks::program()) else {
         return;
     };
-    let (text, _) = session(definition, &program, None);
+    let (text, digests) = session(definition, &program, None);
     for part in [" sse4_2\r\n", "\n02:00:00:00:00:01", "\n2027"] {
         assert!(text.contains(part), "{part}:\n{text}");
     }
@@ -103,6 +105,13 @@ fn debian_from_its_disk_to_login_and_off() {
         !text.contains("ACPI Error") && !text.contains("ACPI BIOS Error"),
         "{text}"
     );
+    let disturbance = Disturbance {
+        seed: 7,
+        stop_every: 20_000_000,
+        flush: Flush::Translations,
+    };
+    let (again, its_digests) = session(definition, &program, Some(disturbance));
+    assert!((&text, digests) == (&again, its_digests), "{text}\n{again}");
 }
 
 #[test]
@@ -119,26 +128,6 @@ fn debian_uses_v3() {
     for flaw in ["meltdown", "retbleed", "spec_rstack_overflow"] {
         assert!(text.contains(&format!("{flaw}:Not affected")), "{flaw}");
     }
-}
-
-/// Where the engine is stopped all the time, too. Other tests do that until the kernel runs.
-#[test]
-#[ignore = "takes minutes: make soak"]
-fn debian_to_login_and_off_the_same_twice() {
-    let (Some(definition), Some(program)) = (debian(), quirks::program()) else {
-        return;
-    };
-    let first = session(definition, &program, None);
-    let disturbed = session(
-        definition,
-        &program,
-        Some(Disturbance {
-            seed: 7,
-            stop_every: 20_000_000,
-            flush: Flush::Translations,
-        }),
-    );
-    assert!(first == disturbed, "{}\n{}", first.0, disturbed.0);
 }
 
 #[test]

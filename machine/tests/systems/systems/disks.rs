@@ -42,7 +42,7 @@ fn definition(system: &str) -> Option<Definition> {
     })
 }
 
-/// Boots `system`, and tests that what it prints is the same on every machine.
+/// Boots `system`, and tests that what it prints is the same on a machine that is saved and restored on the way.
 fn plays(system: &str, script: Script) {
     if let Some(definition) = definition(system) {
         always_plays(&definition, script, CUT);

@@ -6,7 +6,7 @@ use machine::disk::Disk;
 use machine::{AgreedTime, Boot, Definition, Machine};
 
 use crate::support::built;
-use crate::support::script::{Pace, typed};
+use crate::support::script::{Pace, again, typed};
 
 /// 500 M instructions in a second, for an hour of the guest's time.
 const PACE: Pace = Pace {
@@ -54,8 +54,10 @@ fn prints_what_the_host_prints(board: &str, architecture: &str, hardware: fn(Def
         start: AgreedTime(1_830_000_000_000_000_000), // later than the packages
         options: Default::default(),
     };
-    let mut machine = Machine::new(&hardware(definition)).unwrap();
+    let definition = hardware(definition);
+    let mut machine = Machine::new(&definition).unwrap();
     PACE.talk(&mut machine, typed(""), "quorate# ");
+    machine = again(&definition, &mut machine, true); // another node runs the programs
     let line = "dmesg -n 1; mkdir /disk; mount -t ext4 $(ls /dev/vd? | tail -n 1) /disk && chroot /disk /check | cat\r";
     let text = PACE.talk(&mut machine, typed(line), "quorate# ").replace('\r', "");
     let text = &text[text.find("== ").unwrap_or(0)..text.find("quorate# ").unwrap()];

@@ -15,7 +15,7 @@ mod xml;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use encoding_rs::{Encoding, WINDOWS_1252};
+use encoding_rs::{Encoding, UTF_8};
 
 use self::part::Part;
 use crate::contents::start;
@@ -42,7 +42,6 @@ const SMBIOS_KEYS: [&str; 6] = ["manufacturer", "product", "version", "serial", 
 
 /// A machine. All its texts may be a stranger's.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Description {
     /// Its memory in MiB.
     pub ram_mb: Option<u64>,
@@ -70,7 +69,6 @@ pub struct Description {
 
 /// A disk, or a CD in its drive.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Drive {
     /// Where its image may be; the first is how the description says it. An empty disk has none.
     pub files: Vec<String>,
@@ -96,7 +94,6 @@ pub struct Drive {
 
 /// What a drive is attached to.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Controller {
     /// The description does not say.
     #[default]
@@ -113,7 +110,6 @@ pub enum Controller {
 
 /// A NIC.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Nic {
     /// Its MAC address.
     pub mac: Option<[u8; 6]>,
@@ -230,18 +226,12 @@ fn short(text: &str) -> String {
 pub(crate) fn text(file: &dyn Contents) -> std::io::Result<String> {
     let mut bytes = vec![0; file.bytes().min(TEXT_BYTES_MAX) as usize];
     file.read(0, &mut bytes)?;
-    Ok(decode(&bytes).trim_start_matches('\u{feff}').to_owned())
+    Ok(decode(&bytes).into_owned())
 }
 
-/// Windows' tools write UTF-16, and VMware's the system's code page.
+/// A byte order mark counts first, as Windows' tools write one for UTF-16. VMware's tools declare the system's code page.
 fn decode(bytes: &[u8]) -> Cow<'_, str> {
-    let fallback = || str::from_utf8(bytes).map_or(WINDOWS_1252, |_| encoding_rs::UTF_8);
-    // Editors save a file as UTF-8 and leave its declaration. Western text is hardly ever valid UTF-8 by chance.
-    let declared = declared_encoding(bytes).filter(|it| *it != WINDOWS_1252);
-    match declared.map(|it| it.decode(bytes)) {
-        Some((text, _, false)) => text,
-        _ => fallback().decode(bytes).0,
-    }
+    declared_encoding(bytes).unwrap_or(UTF_8).decode(bytes).0
 }
 
 /// The encoding that a `.vmx`, a VMDK's descriptor or an XML declaration names.

@@ -26,7 +26,7 @@ fn definition() -> Option<Definition> {
         macs: vec![MAC],
         disks: vec![],
         cd: None,
-        version_3: None,
+        choices: Default::default(),
         added: vec![],
         seed: [0; 32],
         start: machine::AgreedTime(1_000_000_000),

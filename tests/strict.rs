@@ -38,7 +38,7 @@ fn definition(firmware: &str) -> Definition {
         macs: vec![[2, 0, 0, 0, 0, 1]],
         disks: vec![],
         cd: None,
-        version_3: None,
+        choices: Default::default(),
         added: vec![],
         seed: [0; 32],
         start: AgreedTime(0),

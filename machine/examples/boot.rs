@@ -129,7 +129,7 @@ fn options() -> Result<Options, Box<dyn std::error::Error>> {
             macs: vec![[0x52, 0x54, 0, 0, 0, 1]],
             disks: vec![],
             cd: None,
-            version_3: None,
+            choices: Default::default(),
             added: vec![],
             seed: [7; 32],
             start: AgreedTime(1_700_000_000_000_000_000),

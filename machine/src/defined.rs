@@ -25,7 +25,7 @@ impl Defined {
             macs: definition.macs.clone(),
             disks: definition.disks.clone(),
             added: definition.added.clone(),
-            version_3: definition.version_3.clone(),
+            choices: definition.choices.clone(),
             cd: definition.cd.clone(),
             ..*definition
         };

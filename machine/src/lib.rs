@@ -27,7 +27,7 @@
 //!     macs: vec![],
 //!     disks: vec![],
 //!     cd: None,
-//!     version_3: None,
+//!     choices: Default::default(),
 //!     added: vec![],
 //!     seed: [0; 32],
 //!     start: AgreedTime(0),
@@ -85,7 +85,6 @@ pub use cpu::{CPUS_MAX, ENGINE_ID, fastest_model, host_direct_level, host_lacks_
 pub use definition::{Definition, DefinitionError};
 pub use digest::Digest;
 pub use failure::{FAILURE_CHARS_MAX, caught};
-pub use hardware::PcChoices as Version3;
 pub use hardware::{AGENT_PORT, Capability, HardwareVersion, PcChoices};
 pub use host_files::open_host_files;
 pub use machine::{Counters, Machine};

@@ -407,7 +407,7 @@ impl Kind {
             Kind::Flash if matches!(definition.boot, Boot::Firmware(_)) => Box::new(Flash::new()),
             Kind::FirmwareFlash => match firmware_variables(definition) {
                 Some(region) => {
-                    let loader = definition.choices().boot_loader.as_deref();
+                    let loader = definition.choices.boot_loader.as_deref();
                     Box::new(FirmwareFlash::starting(region.bytes as u32, loader))
                 }
                 None => Box::new(Zero),
@@ -424,7 +424,7 @@ impl Kind {
             Kind::Ns16550 { .. } if definition.has(Capability::UartOverrun) => Box::new(Ns16550::with_overrun()),
             Kind::Ns16550 { .. } => Box::new(Ns16550::new()),
             Kind::Cmos => {
-                let minutes = definition.choices().rtc_offset_minutes;
+                let minutes = definition.choices.rtc_offset_minutes;
                 Box::new(Cmos::new(&pc_x86_64::ram(definition)).ahead_by(minutes))
             }
             Kind::AcpiPm => Box::new(AcpiPm::new()),
@@ -544,7 +544,7 @@ mod test {
     fn does_not_overlap(board: &Board, firmware: usize) {
         for virtio in std::iter::once(None).chain(board.transports.iter().copied().map(Some)) {
             let definition = Definition {
-                version_3: None,
+                choices: Default::default(),
                 cd: None,
                 board: board.name.into(),
                 boot: Boot::Firmware(vec![0; firmware]),

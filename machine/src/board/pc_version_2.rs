@@ -87,7 +87,7 @@ pub(super) fn firmware_config(definition: &Definition, pc: Pc) -> ByCpus {
     let pluggable = BOARD.pluggable(definition).map(|layout| layout.region());
     ByCpus::new(definition.options.cpus.unwrap_or_default(), |cpus| {
         let items = pc2::items(pc.version, &ram, pluggable, cpus, definition.options.vga().is_some());
-        let items = smbios::with_tables(pc.version, items, (pc.uuid, &definition.choices().smbios), cpus, &ram);
+        let items = smbios::with_tables(pc.version, items, (pc.uuid, &definition.choices.smbios), cpus, &ram);
         let items = with_boot_order(items, &BOARD, definition);
         match &definition.boot {
             // SeaBIOS looks for a file with the IDs of a device before it looks for the device's ROM.

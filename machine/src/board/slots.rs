@@ -91,7 +91,7 @@ pub(crate) fn occupants(definition: &Definition) -> Vec<Occupant> {
     let first_disks = disks.len().saturating_sub(Added::Disk.count(&definition.added));
     let mut occupants: Vec<_> = nics.by_ref().take(first_nics).map(Occupant::Net).collect();
     occupants.extend(disks.by_ref().take(first_disks).map(Occupant::Disk));
-    occupants.extend((!definition.choices().lacks_rng).then_some(Occupant::Rng));
+    occupants.extend((!definition.choices.lacks_rng).then_some(Occupant::Rng));
     occupants.extend(definition.has(Capability::BuiltInCdDrive).then_some(Occupant::CdDrive));
     occupants.extend(definition.options.ram_max_bytes.map(|_| Occupant::Mem));
     occupants.extend(definition.options.aware.then_some(Occupant::Cluster));

@@ -336,7 +336,7 @@ fn check_pc(board: &Board, definition: &Definition) -> Result<(), &'static str> 
         return Err("hardware version 1 has no chipset");
     }
     if definition.board != board.name
-        || !definition.has(Capability::Choices) && definition.choices().ne(&PcChoices::default())
+        || !definition.has(Capability::Choices) && definition.choices != PcChoices::default()
     {
         return Err("only a PC with hardware version 3 has choices behind the board's name, and these are not known");
     }
@@ -351,12 +351,12 @@ fn check_pc(board: &Board, definition: &Definition) -> Result<(), &'static str> 
     {
         return Err("the VGA BIOS is no option ROM of at most 128 KiB; use vgabios-stdvga.bin of SeaBIOS");
     }
-    if !definition.choices().is_sound(options.version()) {
+    if !definition.choices.is_sound(options.version()) {
         return Err(
             "virtio-scsi disks, serial numbers and SMBIOS strings need hardware version 4, and short printable texts",
         );
     }
-    let scsi = definition.choices().scsi;
+    let scsi = definition.choices.scsi;
     let exist = |set: u8, count: usize| (u8::BITS - set.leading_zeros()) as usize <= count;
     match options.pc {
         Some(pc) if scsi & (pc.ahci | pc.cdroms) != 0 => Err("the definition puts a disk on both AHCI and virtio-scsi"),
@@ -433,7 +433,7 @@ impl Definition {
     pub(crate) fn hardware_digest_with(&self, boot: &BootDigest) -> [u8; 32] {
         let Definition {
             board: _,
-            version_3: _,
+            choices: _,
             cd: _,
             boot: _,
             ram_bytes,

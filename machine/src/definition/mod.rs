@@ -18,7 +18,7 @@ pub struct Definition {
     /// Name of a board in the board table, e.g. `mps2-an385`.
     pub board: String,
     /// What a PC has chosen of what its [hardware version](BoardOptions::version) leaves open.
-    pub version_3: Option<PcChoices>,
+    pub choices: PcChoices,
     /// What the CPU starts.
     pub boot: Boot,
     /// Size of the board's RAM; 0: what the board has by default.
@@ -44,17 +44,12 @@ impl Definition {
         self.options.version().has(capability)
     }
 
-    pub(crate) fn choices(&self) -> &PcChoices {
-        static NONE: std::sync::LazyLock<PcChoices> = std::sync::LazyLock::new(PcChoices::default);
-        self.version_3.as_ref().unwrap_or(&NONE)
-    }
-
     pub(crate) fn is_scsi(&self, disk: usize) -> bool {
-        self.choices().is_scsi(disk)
+        self.choices.is_scsi(disk)
     }
 
     pub(crate) fn serial(&self, disk: usize) -> String {
-        let chosen = self.choices().serials.get(&(disk as u8));
+        let chosen = self.choices.serials.get(&(disk as u8));
         chosen.cloned().unwrap_or_else(|| default_serial(disk as u8))
     }
 
@@ -78,6 +73,6 @@ impl Definition {
 
     /// Its board as digests have it.
     pub(crate) fn digested_board(&self) -> String {
-        self.choices().digested_board(&self.board, self.options.version())
+        self.choices.digested_board(&self.board, self.options.version())
     }
 }

@@ -5,7 +5,7 @@ fn pc(version: u8, choices: PcChoices) -> Definition {
     let version = HardwareVersion::numbered(version).unwrap();
     Definition {
         board: "pc-x86-64".into(),
-        version_3: Some(choices),
+        choices,
         boot: Boot::Firmware(vec![0xf4; 16]),
         ram_bytes: 64 << 20,
         macs: vec![[2, 0, 0, 0, 0, 1]],

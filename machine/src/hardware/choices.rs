@@ -9,8 +9,6 @@ use super::{Capability, HardwareVersion};
 /// What a PC with [`Capability::Choices`] has chosen. Every other machine has the default.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PcChoices {
-    /// Nothing reads this field: the version is [`crate::Pc::version`].
-    pub is_version_4: bool,
     /// It has no RNG.
     pub lacks_rng: bool,
     /// Its real-time clock starts so far ahead of UTC.

@@ -15,7 +15,7 @@ fn definition() -> Definition {
         macs: vec![MAC],
         disks: vec![Disk::from_bytes(vec![1; 1024], false)],
         cd: None,
-        version_3: None,
+        choices: Default::default(),
         added: vec![],
         seed: [0; 32],
         start: AgreedTime(0),

@@ -339,7 +339,7 @@ fn definitions_that_make_no_machine_say_why() {
         macs: vec![[0; 6]],
         disks: vec![],
         cd: None,
-        version_3: None,
+        choices: Default::default(),
         added: vec![],
         seed: [0; 32],
         start: AgreedTime(0),

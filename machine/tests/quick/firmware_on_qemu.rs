@@ -123,7 +123,7 @@ impl Ours {
             ram_bytes: 0,
             disks: vec![],
             cd: None,
-            version_3: None,
+            choices: Default::default(),
             added: vec![],
             seed: [0; 32],
             macs: vec![STATION],

@@ -38,7 +38,7 @@ pub fn compile(folder: &Path, name: &str, rom: &Path) -> io::Result<Definition> 
         macs: vec![[2, 0, 0, 0, 0, 1]],
         disks: vec![],
         cd: None,
-        version_3: None,
+        choices: Default::default(),
         added: vec![],
         seed: [5; 32],
         start: AgreedTime(1_000),

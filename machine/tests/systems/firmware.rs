@@ -19,7 +19,7 @@ fn definition(firmware: Vec<u8>) -> Definition {
         macs: vec![],
         disks: vec![],
         cd: None,
-        version_3: None,
+        choices: Default::default(),
         added: vec![],
         seed: [4; 32],
         start: AgreedTime(1_700_000_000_000_000_000),

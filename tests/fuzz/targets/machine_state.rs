@@ -11,7 +11,7 @@ libfuzzer_sys::fuzz_target!(|data: Vec<u8>| {
         macs: vec![[2, 0, 0, 0, 0, 1]],
         disks: Vec::new(),
         cd: None,
-        version_3: None,
+        choices: Default::default(),
         added: vec![],
         seed: [0; 32],
         start: AgreedTime(0),

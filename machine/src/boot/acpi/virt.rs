@@ -249,7 +249,7 @@ mod test {
 
     fn board(virtio: crate::Transport) -> Vec<DtDevice> {
         let definition = Definition {
-            version_3: None,
+            choices: Default::default(),
             cd: None,
             board: "virt-arm64".into(),
             boot: Boot::Firmware(vec![]),

@@ -47,7 +47,7 @@ fn debian() -> Option<Definition> {
         macs: vec![[2, 0, 0, 0, 0, 1]],
         disks: vec![Disk::from_bytes(vec![0x5a; DISK_BYTES], false)],
         cd: None,
-        version_3: None,
+        choices: Default::default(),
         added: vec![],
         seed: [9; 32],
         start: AgreedTime(1_700_000_000_000_000_000),

@@ -32,7 +32,7 @@ fn definition(firmware: &str, is_cdrom: bool) -> Option<Definition> {
         ram_bytes: 512 << 20,
         macs: vec![],
         cd: None,
-        version_3: None,
+        choices: Default::default(),
         added: vec![],
         seed: [9; 32],
         start: AgreedTime(1_830_000_000_000_000_000),
@@ -93,7 +93,7 @@ fn uefi_starts_with_an_entry_for_the_boot_loader() {
         boot_loader: Some(r"\EFI\BOOT\BOOTX64.EFI".into()),
         ..PcChoices::default()
     };
-    definition.version_3 = Some(choices);
+    definition.choices = choices;
     definition.options.pc.as_mut().unwrap().version = HardwareVersion::V3;
     definition.options.boot_order = [None; 4];
     let text = play(&definition, &[(LOADED, typed(""))], None, FIRMWARE_CUT).0;

@@ -29,7 +29,7 @@ fn debian() -> Option<&'static Definition> {
             macs: vec![[2, 0, 0, 0, 0, 1]],
             disks: vec![Disk::from_bytes(std::fs::read(folder.join("disk.img")).unwrap(), false)],
             cd: None,
-            version_3: None,
+            choices: Default::default(),
             added: vec![],
             seed: [9; 32],
             start: AgreedTime(1_830_000_000_000_000_000), // later than the packages, or systemd sets another time

@@ -58,7 +58,7 @@ fn definition(firmware: &Path, disks: Vec<Disk>) -> Definition {
         macs: vec![],
         disks,
         cd: None,
-        version_3: None,
+        choices: Default::default(),
         added: vec![],
         seed: [9; 32],
         start: AgreedTime(1_000),

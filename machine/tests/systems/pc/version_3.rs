@@ -61,7 +61,7 @@ fn an_older_driver_finds_what_it_needs_on_every_node() {
         rtc_offset_minutes: 330,
         ..PcChoices::default()
     };
-    definition.version_3 = Some(choices);
+    definition.choices = choices;
     let expected = FOUND
         .replace("clock 0", "clock 530")
         .replace("random bytes 8", "random bytes 0");

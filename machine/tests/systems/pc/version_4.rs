@@ -33,7 +33,7 @@ fn definition(firmware: &str) -> Option<Definition> {
     choices.smbios = [Some("Müller"), None, None, Some("S 1"), None, Some("doors")].map(|it| it.map(String::from));
     Some(Definition {
         board: "pc-x86-64".into(),
-        version_3: Some(choices),
+        choices,
         cd: None,
         disks: vec![empty(3 << 40), IMAGE.clone()?, empty(1 << 20), empty(1 << 20)],
         boot: Boot::Firmware(std::fs::read(firmware).unwrap()),

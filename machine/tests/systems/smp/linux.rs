@@ -36,7 +36,7 @@ fn debian() -> Option<Definition> {
         macs: vec![],
         disks: vec![torture("aarch64")],
         cd: None,
-        version_3: None,
+        choices: Default::default(),
         added: vec![],
         seed: [9; 32],
         start: AgreedTime(1_700_000_000_000_000_000),

@@ -34,7 +34,7 @@ fn definition(system: &str) -> Option<Definition> {
         macs: vec![[2, 0, 0, 0, 0, 1]],
         disks: vec![Disk::from_bytes(disk, system.starts_with("installer"))],
         cd: None,
-        version_3: None,
+        choices: Default::default(),
         added: vec![],
         seed: [4; 32],
         start: AgreedTime(1_830_000_000_000_000_000), // later than the packages

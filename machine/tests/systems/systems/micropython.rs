@@ -57,7 +57,7 @@ fn computes_at_its_prompt_as_on_qemu() {
         macs: vec![[2, 0, 0, 0, 0, 1]],
         disks: vec![],
         cd: None,
-        version_3: None,
+        choices: Default::default(),
         added: vec![],
         seed: [0; 32],
         start: AgreedTime(1_000_000_000),

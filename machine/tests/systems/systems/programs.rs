@@ -48,7 +48,7 @@ fn prints_what_the_host_prints(board: &str, architecture: &str, hardware: fn(Def
         macs: vec![[2, 0, 0, 0, 0, 1]],
         disks,
         cd: None,
-        version_3: None,
+        choices: Default::default(),
         added: vec![],
         seed: [4; 32],
         start: AgreedTime(1_830_000_000_000_000_000), // later than the packages

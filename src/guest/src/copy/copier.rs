@@ -94,7 +94,7 @@ impl Copier {
     ///
     /// # Errors
     /// The journal cannot be written, or the host cannot make a thread.
-    pub fn start_as(
+    pub fn start(
         copy: Arc<LocalCopy>,
         (start, incarnation): (&Entry, u64),
         (source, holders, is_listed): (Source, Option<Holders>, bool),

@@ -263,7 +263,7 @@ impl GuestFiles {
         );
         Definition {
             board: cluster.guest.board.clone(),
-            version_3: Some(cluster.guest.choices.clone()),
+            choices: cluster.guest.choices.clone(),
             cd,
             boot: self.boot.clone(),
             ram_bytes: cluster.ram_bytes(),

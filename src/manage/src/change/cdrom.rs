@@ -17,10 +17,12 @@ pub fn change(change: &mut Change<'_>, image: Option<&Path>, boot: bool) -> Resu
     let eject = image.is_none();
     let (mut wanted, present) = (change.present.clone(), change.present.cluster()?.guest);
     // The boot order cannot change under a running guest, and an empty drive in it does no harm.
-    let keeps_order = eject && present.version_3().is_some() && change.status()?.activity != "stopped";
+    let keeps_order =
+        eject && present.has(machine::Capability::BuiltInCdDrive) && change.status()?.activity != "stopped";
     let image = image.map(|image| std::path::absolute(image).map_err(at(image)));
     let image = image.transpose()?;
-    let is_for_usb = present.version_3().is_some() && image.as_deref().is_some_and(is_file_only_for_usb);
+    let is_for_usb =
+        present.has(machine::Capability::BuiltInCdDrive) && image.as_deref().is_some_and(is_file_only_for_usb);
     if let Some(Value::Table(guest)) = wanted.0.get_mut("guest") {
         if guest.remove(KEY).is_none() && (eject || is_for_usb || present.cd().is_some()) {
             remove_table(guest, &present)?;
@@ -52,7 +54,7 @@ fn remove_table(guest: &mut Table, present: &Guest) -> Result<(), Failure> {
         return Ok(());
     };
     match guest.get_mut("disk").and_then(Value::as_array_mut) {
-        Some(disks) if present.version_3().is_some() && number + 1 == disks.len() => disks.pop(),
+        Some(disks) if present.has(machine::Capability::BuiltInCdDrive) && number + 1 == disks.len() => disks.pop(),
         _ => {
             return Err(Failure::new(
                 Exit::Config,

@@ -31,7 +31,7 @@ fn definition(disk: Vec<u8>) -> Definition {
         macs: vec![],
         disks: vec![Disk::from_bytes(disk, false)],
         cd: None,
-        version_3: None,
+        choices: Default::default(),
         added: vec![],
         seed: [9; 32],
         start: AgreedTime(1_830_000_000_000_000_000),

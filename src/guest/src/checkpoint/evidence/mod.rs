@@ -35,12 +35,7 @@ pub fn name(machine: &str, node: &str, index: Index) -> String {
 ///
 /// # Errors
 /// The database.
-pub async fn keep_at_pace(
-    url: &str,
-    name: &str,
-    (me, draft): (NodeId, &Draft),
-    is_shared: bool,
-) -> Result<(), LogError> {
+pub async fn keep(url: &str, name: &str, (me, draft): (NodeId, &Draft), is_shared: bool) -> Result<(), LogError> {
     let store = store::open(url, name, TIMEOUT, Missing::Create).await?;
     let rest = async |time: Duration| {
         if is_shared {

@@ -104,12 +104,6 @@ pub(super) fn serialize<S: Serializer>(chosen: &PcChoices, to: S) -> Result<S::O
 }
 
 impl Guest {
-    /// What it has chosen, if it is a PC of hardware version 3 or 4.
-    #[must_use]
-    pub fn version_3(&self) -> Option<&PcChoices> {
-        self.has(Capability::Choices).then_some(&self.choices)
-    }
-
     /// Whether its board is a PC, of any hardware version.
     #[must_use]
     pub fn is_pc(&self) -> bool {

@@ -30,7 +30,7 @@ pub(crate) fn definition() -> Definition {
     kernel[0x38..0x3c].copy_from_slice(b"ARM\x64");
     kernel.extend(ECHO.iter().flat_map(|instruction| instruction.to_le_bytes()));
     Definition {
-        version_3: None,
+        choices: Default::default(),
         cd: None,
         board: "virt-arm64".into(),
         boot: Boot::Linux {

@@ -28,7 +28,7 @@ fn sleeper() -> Vec<u8> {
 
 fn definition() -> Definition {
     Definition {
-        version_3: None,
+        choices: Default::default(),
         cd: None,
         board: "mps2-an385".into(),
         boot: machine::Boot::Firmware(sleeper()),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use machine::Definition;
 use machine::disk::{Disk, Image, Slots};
-use machine::{Added, AgreedTime, BoardOptions, Boot, DefinitionError, Pc, StateError, Version3};
+use machine::{Added, AgreedTime, BoardOptions, Boot, DefinitionError, Pc, PcChoices, StateError};
 use quorate_guest::state::{GuestError, NetworkConfig};
 use quorate_protocol::log::octets;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -13,7 +13,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 #[derive(Serialize, Deserialize)]
 pub(super) struct Supply {
     board: String,
-    version_3: Option<Version3>,
+    choices: PcChoices,
     /// `None`: the executor builds no machine from this supply.
     boot: Option<SuppliedBoot>,
     ram_bytes: u64,
@@ -82,7 +82,7 @@ impl Supply {
         let options = definition.options;
         Supply {
             board: definition.board.clone(),
-            version_3: definition.version_3.clone(),
+            choices: definition.choices.clone(),
             boot: builds_machine.then(|| SuppliedBoot(definition.boot.clone())),
             ram_bytes: definition.ram_bytes,
             macs: definition.macs.clone(),
@@ -112,7 +112,7 @@ impl Supply {
         let (options, boot_order, pc) = self.options;
         let definition = Definition {
             board: self.board,
-            version_3: self.version_3,
+            choices: self.choices,
             boot: self.boot.map_or(Boot::Firmware(Vec::new()), |supplied| supplied.0),
             ram_bytes: self.ram_bytes,
             macs: self.macs,

@@ -50,6 +50,6 @@ async fn save(
     let (reply, answer) = oneshot::channel();
     node.executor.command(Command::Evidence { reply })?;
     let draft = answer.await?;
-    evidence::keep_at_pace(&url, name, (config.me, &draft), !is_large).await?;
+    evidence::keep(&url, name, (config.me, &draft), !is_large).await?;
     Ok(if is_large { "on its host" } else { "in the database" })
 }

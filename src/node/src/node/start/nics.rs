@@ -144,7 +144,7 @@ fn ingress_limits(config: &Config, transparent: bool) -> Limits {
     let (defaults, burst_frames) = (Limits::default(), settings.ingress_burst.get());
     let burst_bytes = burst_frames * (defaults.frame_bytes_max + VLAN_TAG_BYTES) as u64;
     let frame_bytes_max = match transparent {
-        true if config.cluster.guest.version_3().is_some() => JUMBO_FRAME_BYTES + VLAN_TAG_BYTES,
+        true if config.cluster.guest.has(machine::Capability::JumboFrames) => JUMBO_FRAME_BYTES + VLAN_TAG_BYTES,
         true => defaults.frame_bytes_max + VLAN_TAG_BYTES,
         false => defaults.frame_bytes_max,
     };

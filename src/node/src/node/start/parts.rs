@@ -67,7 +67,7 @@ pub(super) fn copier(
         machine: config.cluster.machine.clone(),
         has_checkpoints: config.cluster.checkpoint.every().is_some(),
     };
-    let copier = Copier::start_as(
+    let copier = Copier::start(
         Arc::clone(warm.copy()),
         (start, incarnation),
         (source, holders(config), config.cluster.keeps_blocks_on_nodes()),

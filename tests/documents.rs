@@ -1,6 +1,7 @@
 //! What the documents show is what the program takes.
 
 #![allow(clippy::unwrap_used)] // also in the helpers of tests: a broken assumption is a failed test
+#![allow(unreachable_pub)] // a test program has no interface
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -105,6 +106,7 @@ fn the_table_of_events_has_those_of_the_program() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn every_alert_fires_when_it_should() {
     let tests = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/alerts.yml");
     let Ok(output) = Command::new("promtool").args(["test", "rules", tests]).output() else {

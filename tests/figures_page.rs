@@ -1,6 +1,7 @@
 //! The parts of `make bench` that measure nothing: the estimator, the file of results, the verdict and the page.
 
 #![allow(clippy::unwrap_used)] // also in the helpers of tests
+#![allow(unreachable_pub)] // a test program has no interface
 
 #[path = "bench/bounds.rs"]
 mod bounds;

@@ -11,6 +11,7 @@
 //! built-in store and backups (`installed`). `record.rs` makes such a folder, and the list of what the latest release offers (`offers`).
 
 #![allow(clippy::unwrap_used)] // also in the helpers of tests: a broken assumption is a failed test
+#![allow(unreachable_pub)] // a test program has no interface
 
 #[path = "released/former_engine.rs"]
 mod former_engine;

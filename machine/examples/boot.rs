@@ -1,7 +1,7 @@
 //! Boots a guest and shows its serial output and the machine's speed:
-//! `cargo run --release -p machine --example boot -- firmware FIRMWARE.elf [OPTION...]`
-//! `cargo run --release -p machine --example boot -- linux KERNEL [INITRAMFS] [OPTION...]`
-//! `cargo run --release -p machine --example boot -- pc FIRMWARE [OPTION...]`, or `pc1` for hardware version 1
+//! `cargo run --profile=quick -p machine --example boot -- firmware FIRMWARE.elf [OPTION...]`
+//! `cargo run --profile=quick -p machine --example boot -- linux KERNEL [INITRAMFS] [OPTION...]`
+//! `cargo run --profile=quick -p machine --example boot -- pc FIRMWARE [OPTION...]`, or `pc1` for hardware version 1
 //!
 //! Options: `--seconds N` of guest time (default 5), `--ticks N` instructions for each of them, `--append COMMAND_LINE`,
 //! `--ram MIB`, `--cpus N`, `--disk IMAGE` (may be repeated), `--no-nic`, `--type TEXT` (may be repeated: typed one after the other,

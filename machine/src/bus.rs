@@ -266,7 +266,7 @@ impl Bus {
     }
 
     /// What the GPU of `seat` shows, if there is one.
-    pub fn scanout(&self, seat: u8) -> Option<Scanout<'_>> {
+    pub(crate) fn scanout(&self, seat: u8) -> Option<Scanout<'_>> {
         self.slots
             .iter()
             .filter_map(|slot| slot.device.scanout())
@@ -334,12 +334,12 @@ impl Bus {
     }
 
     /// Whether a device sent a frame that was not taken.
-    pub fn has_frames(&self) -> bool {
+    pub(crate) fn has_frames(&self) -> bool {
         !self.emitted.frames.is_empty()
     }
 
     /// Whether a device switched the machine off since the last call.
-    pub fn take_switched_off(&mut self) -> bool {
+    pub(crate) fn take_switched_off(&mut self) -> bool {
         std::mem::take(&mut self.emitted.switched_off)
     }
 
@@ -365,7 +365,7 @@ impl Bus {
     }
 
     /// Takes what the devices sent, at an entry's end.
-    pub fn take_emitted(&mut self) -> Emitted {
+    pub(crate) fn take_emitted(&mut self) -> Emitted {
         std::mem::take(&mut self.emitted)
     }
 
@@ -416,7 +416,7 @@ impl Bus {
     }
 
     /// The disks and their devices' names, to restore them; before the devices.
-    pub fn disks_mut(&mut self) -> impl Iterator<Item = (&'static str, &mut Overlay)> {
+    pub(crate) fn disks_mut(&mut self) -> impl Iterator<Item = (&'static str, &mut Overlay)> {
         let (added, first): (Vec<_>, Vec<_>) = self.slots.iter_mut().partition(|slot| slot.is_added);
         first.into_iter().chain(added).filter_map(|slot| {
             let name = slot.name;
@@ -436,7 +436,7 @@ impl Bus {
     }
 
     /// Gives `input` to every device with a disk. Whether one took it.
-    pub fn tell_disks(&mut self, input: DeviceInput<'_>, now: AgreedTime, memory: &mut dyn GuestMemory) -> bool {
+    pub(crate) fn tell_disks(&mut self, input: DeviceInput<'_>, now: AgreedTime, memory: &mut dyn GuestMemory) -> bool {
         let disks = self
             .slots
             .iter()

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 /// The state of a core besides its registers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Core {
+pub(crate) enum Core {
     /// What surrounds a Cortex-M.
     CortexM(cortexm::CoreSystem),
     /// What surrounds an arm64 core.
@@ -29,11 +29,11 @@ pub enum Core {
 }
 
 /// A processor and a core of different architectures: a machine makes both from one board.
-pub const MIXED: &str = "processor and core were made from one board";
+pub(crate) const MIXED: &str = "processor and core were made from one board";
 
 impl Core {
     /// A core after power on at `start`.
-    pub fn new(architecture: Architecture, start: AgreedTime) -> Self {
+    pub(crate) fn new(architecture: Architecture, start: AgreedTime) -> Self {
         match architecture {
             Architecture::CortexM0 => Core::CortexM(cortexm::CoreSystem::new()),
             Architecture::CortexA53 => Core::Arm64(Box::new(arm64::CoreSystem::new(start))),
@@ -42,7 +42,7 @@ impl Core {
     }
 
     /// The regions of the core's own registers.
-    pub fn regions(architecture: Architecture) -> &'static [Region] {
+    pub(crate) fn regions(architecture: Architecture) -> &'static [Region] {
         match architecture {
             Architecture::CortexM0 => &scs::REGIONS,
             Architecture::CortexA53 => &arm64::REGIONS,
@@ -51,7 +51,7 @@ impl Core {
     }
 
     /// What region `region` of them is called in a trace.
-    pub fn name(&self, region: usize) -> &'static str {
+    pub(crate) fn name(&self, region: usize) -> &'static str {
         match self {
             Core::CortexM(_) => "scs",
             Core::Arm64(_) => ["gicd", "gicc"][region],
@@ -62,7 +62,7 @@ impl Core {
     }
 
     /// The levels of the interrupt lines that devices drive.
-    pub fn set_lines(&mut self, lines: u32) {
+    pub(crate) fn set_lines(&mut self, lines: u32) {
         match self {
             Core::CortexM(core) => core.nvic.set_levels(lines),
             Core::Arm64(core) => core.gic.set_lines(lines),
@@ -73,7 +73,7 @@ impl Core {
     }
 
     /// Lets timers run until `now`.
-    pub fn run_timers(&mut self, now: AgreedTime) {
+    pub(crate) fn run_timers(&mut self, now: AgreedTime) {
         match self {
             Core::CortexM(core) => core.run_systick(now),
             Core::Arm64(core) => core.run_timers(now),
@@ -84,7 +84,7 @@ impl Core {
     }
 
     /// When the next timer fires.
-    pub fn next_event(&self) -> Option<AgreedTime> {
+    pub(crate) fn next_event(&self) -> Option<AgreedTime> {
         match self {
             Core::CortexM(core) => core.systick.next_event(),
             Core::Arm64(core) => core.next_event(),
@@ -95,7 +95,7 @@ impl Core {
     }
 
     /// The priority of an interrupt that the CPU must know of.
-    pub fn pending(&self) -> Option<u8> {
+    pub(crate) fn pending(&self) -> Option<u8> {
         match self {
             Core::CortexM(core) => core.nvic.preempting_priority(),
             Core::Arm64(core) => core.gic.irq_asserted().then_some(0),
@@ -106,7 +106,14 @@ impl Core {
     }
 
     /// Guest accesses the core's own registers, in region `region` of them. Returns what is read, or written.
-    pub fn access(&mut self, region: usize, operation: Operation, offset: u32, size: u8, now: AgreedTime) -> u32 {
+    pub(crate) fn access(
+        &mut self,
+        region: usize,
+        operation: Operation,
+        offset: u32,
+        size: u8,
+        now: AgreedTime,
+    ) -> u32 {
         match (self, operation) {
             (Core::Pc(chipset), _) => chipset.access(region, operation, offset, now),
             (Core::Several(cores), _) => cores.access(region, operation, offset, size),
@@ -129,7 +136,7 @@ impl Core {
     }
 
     /// Guest accesses a timer's register. Returns what is read, or written.
-    pub fn access_timer(&mut self, register: TimerRegister, write: Option<u64>, now: AgreedTime) -> u64 {
+    pub(crate) fn access_timer(&mut self, register: TimerRegister, write: Option<u64>, now: AgreedTime) -> u64 {
         let core = match self {
             Core::Arm64(core) => core,
             Core::Several(cores) => cores.current_mut(),
@@ -145,7 +152,7 @@ impl Core {
     }
 
     /// The guest asked for a reset of the board, which happens before the next instruction.
-    pub fn reset_requested(&self) -> bool {
+    pub(crate) fn reset_requested(&self) -> bool {
         match self {
             Core::CortexM(core) => core.reset_requested,
             Core::Arm64(core) => core.reset_requested,
@@ -156,7 +163,7 @@ impl Core {
     }
 
     /// The CPU waits for an interrupt.
-    pub fn is_sleeping(&self) -> bool {
+    pub(crate) fn is_sleeping(&self) -> bool {
         match self {
             Core::CortexM(core) => core.sleeping,
             Core::Arm64(core) => core.sleeping,
@@ -167,7 +174,7 @@ impl Core {
     }
 
     /// Ends a wait when something is pending that ends it, masked or not.
-    pub fn wake(&mut self) {
+    pub(crate) fn wake(&mut self) {
         match self {
             Core::CortexM(core) => core.sleeping &= core.nvic.preempting().is_none(),
             Core::Arm64(core) => core.sleeping &= !core.gic.irq_asserted(),
@@ -178,7 +185,7 @@ impl Core {
     }
 
     /// The CPU stopped for good: only a reset starts it again.
-    pub fn is_stopped(&self) -> bool {
+    pub(crate) fn is_stopped(&self) -> bool {
         match self {
             Core::CortexM(core) => core.lockup.is_some(),
             Core::Arm64(core) => core.off,
@@ -189,7 +196,7 @@ impl Core {
     }
 
     /// The machine failed, or the guest switched it off: the CPU stops for good.
-    pub fn stop(&mut self) {
+    pub(crate) fn stop(&mut self) {
         match self {
             Core::CortexM(core) => core.lockup = Some(Lockup::Machine),
             Core::Arm64(core) => core.off = true,
@@ -200,7 +207,7 @@ impl Core {
     }
 
     /// Why a Cortex-M stopped.
-    pub fn lockup(&self) -> Option<Lockup> {
+    pub(crate) fn lockup(&self) -> Option<Lockup> {
         match self {
             Core::CortexM(core) => core.lockup,
             Core::Arm64(_) | Core::X86(_) | Core::Pc(_) | Core::Several(_) => None,
@@ -208,7 +215,7 @@ impl Core {
     }
 
     /// HardFaults a Cortex-M took.
-    pub fn hard_faults(&self) -> u64 {
+    pub(crate) fn hard_faults(&self) -> u64 {
         match self {
             Core::CortexM(core) => core.hard_faults,
             Core::Arm64(_) | Core::X86(_) | Core::Pc(_) | Core::Several(_) => 0,
@@ -217,7 +224,7 @@ impl Core {
 
     /// The timers' registers at `now` by their architectural names: those of arm64 core `number`, which are no registers of the
     /// CPU. (What a Cortex-M has of that kind is in memory.)
-    pub fn timer_registers(&self, number: usize, now: AgreedTime) -> Vec<(&'static str, u128)> {
+    pub(crate) fn timer_registers(&self, number: usize, now: AgreedTime) -> Vec<(&'static str, u128)> {
         match self {
             Core::CortexM(_) | Core::X86(_) | Core::Pc(_) => Vec::new(),
             Core::Arm64(core) => core.timers.registers(now),
@@ -226,7 +233,7 @@ impl Core {
     }
 
     /// What surrounds an x86 CPU.
-    pub fn x86(&mut self) -> &mut x86::CoreSystem {
+    pub(crate) fn x86(&mut self) -> &mut x86::CoreSystem {
         match self {
             Core::X86(core) => core,
             _ => unreachable!("only an x86 CPU asks for this"),
@@ -234,7 +241,7 @@ impl Core {
     }
 
     /// What surrounds the vCPUs of a PC with hardware version 2.
-    pub fn chipset(&mut self) -> &mut Chipset {
+    pub(crate) fn chipset(&mut self) -> &mut Chipset {
         match self {
             Core::Pc(chipset) => chipset,
             _ => unreachable!("only such a PC asks for this"),
@@ -242,7 +249,7 @@ impl Core {
     }
 
     /// What a PC's chipset saves behind the vCPUs' registers.
-    pub fn shared_registers(&self) -> Vec<u64> {
+    pub(crate) fn shared_registers(&self) -> Vec<u64> {
         match self {
             Core::Pc(chipset) => chipset.shared_registers(),
             _ => Vec::new(),
@@ -250,7 +257,7 @@ impl Core {
     }
 
     /// Takes these from the end of the `saved` registers, and returns the others.
-    pub fn restore_shared_registers<'a>(&mut self, saved: &'a [u64]) -> &'a [u64] {
+    pub(crate) fn restore_shared_registers<'a>(&mut self, saved: &'a [u64]) -> &'a [u64] {
         match self {
             Core::Pc(chipset) => chipset.restore_shared_registers(saved),
             _ => saved,
@@ -258,7 +265,7 @@ impl Core {
     }
 
     /// The schedule of several processors.
-    pub fn schedule(&mut self) -> &mut Schedule {
+    pub(crate) fn schedule(&mut self) -> &mut Schedule {
         match self {
             Core::Several(cores) => &mut cores.schedule,
             other => &mut other.chipset().schedule,
@@ -266,7 +273,7 @@ impl Core {
     }
 
     /// Which of them are on, and do not wait.
-    pub fn awake(&self) -> Set {
+    pub(crate) fn awake(&self) -> Set {
         match self {
             Core::Several(cores) => cores.awake(),
             Core::Pc(chipset) => chipset.awake(),
@@ -275,7 +282,7 @@ impl Core {
     }
 
     /// Whether the processor that runs may go on: a device, or the processor itself, can stop it.
-    pub fn may_go_on(&self) -> bool {
+    pub(crate) fn may_go_on(&self) -> bool {
         match self {
             Core::Pc(chipset) => chipset.executes(),
             _ => !self.is_stopped(),
@@ -283,7 +290,7 @@ impl Core {
     }
 
     /// The board's reset line.
-    pub fn reset(&mut self) {
+    pub(crate) fn reset(&mut self) {
         match self {
             Core::CortexM(core) => core.reset(),
             Core::Arm64(core) => core.reset(),
@@ -294,7 +301,7 @@ impl Core {
     }
 
     /// Agreed time leaps by `ns`, to `now`. A SysTick, which has no counter of its own that could stand still, catches up.
-    pub fn skip(&mut self, ns: u64, now: AgreedTime) {
+    pub(crate) fn skip(&mut self, ns: u64, now: AgreedTime) {
         match self {
             Core::CortexM(_) => {}
             Core::Arm64(core) => core.skip(ns, now),
@@ -306,7 +313,7 @@ impl Core {
 
     /// Takes over the state `saved`, at `now`, with devices that drive `lines` and a CPU that executes exception number
     /// `executing` (Cortex-M). An error describes the invalid part.
-    pub fn restore(&mut self, saved: Core, lines: u32, executing: u32, now: AgreedTime) -> Result<(), String> {
+    pub(crate) fn restore(&mut self, saved: Core, lines: u32, executing: u32, now: AgreedTime) -> Result<(), String> {
         let levels = match (&mut *self, saved) {
             (Core::CortexM(core), Core::CortexM(saved)) => {
                 if !saved.nvic.is_sound() || saved.reset_requested {

@@ -18,7 +18,7 @@ pub(crate) struct Defined {
 }
 
 impl Defined {
-    pub fn new(board: &'static Board, definition: &Definition) -> Defined {
+    pub(crate) fn new(board: &'static Board, definition: &Definition) -> Defined {
         let kept = Definition {
             board: definition.board.clone(),
             boot: Boot::Firmware(Vec::new()),
@@ -32,7 +32,7 @@ impl Defined {
         Defined::of(board, kept, BootDigest::of(&definition.boot))
     }
 
-    pub fn of(board: &'static Board, definition: Definition, boot: BootDigest) -> Defined {
+    pub(crate) fn of(board: &'static Board, definition: Definition, boot: BootDigest) -> Defined {
         let hardware = definition.hardware_digest_with(&boot);
         Defined {
             board,

@@ -10,7 +10,7 @@ use std::panic::{AssertUnwindSafe, PanicHookInfo, catch_unwind, set_hook, take_h
 use std::sync::Once;
 
 /// The words are part of the agreed state, and are shown in one line.
-pub const FAILURE_CHARS_MAX: usize = 300;
+pub(crate) const FAILURE_CHARS_MAX: usize = 300;
 
 thread_local! {
     /// Where this thread panicked last.

@@ -11,7 +11,7 @@ use crate::smp::Processors;
 use crate::strict::Observed;
 
 /// A processor of one of the kinds there are.
-pub enum Processor {
+pub(crate) enum Processor {
     /// An M-profile processor.
     CortexM0(CortexM0),
     /// An A-profile processor.
@@ -26,7 +26,7 @@ pub enum Processor {
 
 impl Processor {
     /// Runs until something needs the machine.
-    pub fn run(&mut self, environment: &mut dyn Environment) -> Stop {
+    pub(crate) fn run(&mut self, environment: &mut dyn Environment) -> Stop {
         match self {
             Processor::CortexM0(cpu) => cpu.run(environment),
             Processor::CortexA53(cpu) => cpu.run(environment),
@@ -37,7 +37,7 @@ impl Processor {
     }
 
     /// Enters the exception that the CPU would take now, if there is one that it does not take itself.
-    pub fn take_exception(&mut self, core: &mut Core) -> bool {
+    pub(crate) fn take_exception(&mut self, core: &mut Core) -> bool {
         let Core::CortexM(core) = core else { return false };
         let cpu = self.m_profile().expect(MIXED);
         let exception = core.nvic.takeable(cortexm::CoreSystem::primask(cpu));
@@ -48,7 +48,7 @@ impl Processor {
     }
 
     /// Handles the event for which the CPU stopped.
-    pub fn handle(&mut self, core: &mut Core, stop: Stop) {
+    pub(crate) fn handle(&mut self, core: &mut Core, stop: Stop) {
         match (core, self) {
             (Core::CortexM(core), processor) => {
                 let cpu = processor.m_profile().expect(MIXED);
@@ -78,7 +78,7 @@ impl Processor {
     }
 
     /// Memory, the position, and the switches of [`Control`].
-    pub fn control(&self) -> &dyn Control {
+    pub(crate) fn control(&self) -> &dyn Control {
         match self {
             Processor::CortexM0(cpu) => cpu.engine(),
             Processor::CortexA53(cpu) => cpu.engine(),
@@ -89,7 +89,7 @@ impl Processor {
     }
 
     /// The same.
-    pub fn control_mut(&mut self) -> &mut dyn Control {
+    pub(crate) fn control_mut(&mut self) -> &mut dyn Control {
         match self {
             Processor::CortexM0(cpu) => cpu.engine_mut(),
             Processor::CortexA53(cpu) => cpu.engine_mut(),
@@ -100,7 +100,7 @@ impl Processor {
     }
 
     /// Sets the position, at the start of an entry or to skip idle time.
-    pub fn set_position(&mut self, position: u64) {
+    pub(crate) fn set_position(&mut self, position: u64) {
         match self {
             Processor::CortexM0(cpu) => cpu.engine_mut().set_position(position),
             Processor::CortexA53(cpu) => cpu.engine_mut().set_position(position),
@@ -114,7 +114,7 @@ impl Processor {
     }
 
     /// The registers of an M-profile CPU, if it is one.
-    pub fn m_profile(&mut self) -> Option<&mut dyn MProfile> {
+    pub(crate) fn m_profile(&mut self) -> Option<&mut dyn MProfile> {
         match self {
             Processor::CortexM0(cpu) => Some(cpu),
             Processor::CortexA53(_) | Processor::X86_64(_) | Processor::Several(_) => None,
@@ -126,7 +126,7 @@ impl Processor {
     ///
     /// # Errors
     /// No machine can have been saved so.
-    pub fn filled(&mut self) -> Result<(), String> {
+    pub(crate) fn filled(&mut self) -> Result<(), String> {
         match self {
             Processor::Strict(cpu) => {
                 cpu.fill();
@@ -142,14 +142,14 @@ impl Processor {
 
     /// Call this when the guest is at rest: from here on, [`Processor::engine`] and [`Processor::save_registers`] are up to
     /// date.
-    pub fn rest(&mut self) {
+    pub(crate) fn rest(&mut self) {
         if let Processor::Strict(cpu) = self {
             cpu.copy();
         }
     }
 
     /// The engine, to look at memory while the guest is at rest, and to fill it before it runs.
-    pub fn engine(&self) -> &Engine {
+    pub(crate) fn engine(&self) -> &Engine {
         match self {
             Processor::CortexM0(cpu) => cpu.engine(),
             Processor::CortexA53(cpu) => cpu.engine(),
@@ -160,7 +160,7 @@ impl Processor {
     }
 
     /// The same.
-    pub fn engine_mut(&mut self) -> &mut Engine {
+    pub(crate) fn engine_mut(&mut self) -> &mut Engine {
         match self {
             Processor::CortexM0(cpu) => cpu.engine_mut(),
             Processor::CortexA53(cpu) => cpu.engine_mut(),
@@ -171,7 +171,7 @@ impl Processor {
     }
 
     /// Changes what each engine caches.
-    pub fn flush(&mut self, flush: impl Fn(&mut Engine)) {
+    pub(crate) fn flush(&mut self, flush: impl Fn(&mut Engine)) {
         match self {
             Processor::Several(all) => all.group.all_mut().map(Vcpu::engine_mut).for_each(flush),
             _ => flush(self.engine_mut()),
@@ -179,7 +179,7 @@ impl Processor {
     }
 
     /// Whether it is a PC's.
-    pub fn is_x86(&self) -> bool {
+    pub(crate) fn is_x86(&self) -> bool {
         match self {
             Processor::Several(all) => matches!(all.current(), Vcpu::X86(_)),
             other => matches!(other, Processor::X86_64(_)),
@@ -187,7 +187,7 @@ impl Processor {
     }
 
     /// All registers, in an order that is part of the state's format.
-    pub fn save_registers(&self) -> Vec<u64> {
+    pub(crate) fn save_registers(&self) -> Vec<u64> {
         match self {
             Processor::CortexM0(cpu) => cpu.save_registers(),
             Processor::CortexA53(cpu) => cpu.save_registers(),
@@ -198,7 +198,7 @@ impl Processor {
     }
 
     /// Where it executes next.
-    pub fn program_counter(&self) -> u64 {
+    pub(crate) fn program_counter(&self) -> u64 {
         match self {
             Processor::CortexM0(cpu) => u64::from(cpu.register(Register::Pc) & !1),
             Processor::CortexA53(cpu) => cpu.program_counter(),
@@ -209,7 +209,7 @@ impl Processor {
     }
 
     /// All registers by their architectural names, in a fixed order.
-    pub fn registers(&self) -> Vec<(&'static str, u128)> {
+    pub(crate) fn registers(&self) -> Vec<(&'static str, u128)> {
         match self {
             Processor::CortexM0(cpu) => cpu.registers(),
             Processor::CortexA53(cpu) => cpu.registers(),
@@ -221,7 +221,7 @@ impl Processor {
 
     /// Restores the registers from [`Processor::save_registers`]. The values may come from outside; an error describes an
     /// invalid value.
-    pub fn restore_registers(&mut self, values: &[u64]) -> Result<(), String> {
+    pub(crate) fn restore_registers(&mut self, values: &[u64]) -> Result<(), String> {
         match self {
             Processor::CortexM0(cpu) => cpu.restore_registers(values),
             Processor::CortexA53(cpu) => cpu.restore_registers(values),

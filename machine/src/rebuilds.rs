@@ -20,7 +20,7 @@ pub(crate) struct Rebuilds {
 
 impl Rebuilds {
     /// Whether the disk of this `number` is the one that the machine had after so many `rebuilds`.
-    pub fn has_kept(&self, number: usize, rebuilds: u32) -> bool {
+    pub(crate) fn has_kept(&self, number: usize, rebuilds: u32) -> bool {
         self.replaced.get(&number).is_none_or(|at| *at <= rebuilds)
     }
 }

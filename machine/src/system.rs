@@ -14,7 +14,7 @@ use crate::time::Span;
 pub type Trace = Box<dyn FnMut(&Access) + Send>;
 
 /// The machine besides CPU and memory.
-pub struct System {
+pub(crate) struct System {
     /// The core's interrupt controller, timer and control registers.
     pub core: Core,
     /// The board's devices.
@@ -44,7 +44,7 @@ struct Armed {
 
 impl System {
     /// A core and devices after power on.
-    pub fn new(mut core: Core, bus: Bus, span: Span) -> Self {
+    pub(crate) fn new(mut core: Core, bus: Bus, span: Span) -> Self {
         let armed = Armed {
             limit: u64::MAX,
             pending: None,
@@ -65,30 +65,30 @@ impl System {
     }
 
     /// A new entry begins.
-    pub fn begin(&mut self, span: Span) {
+    pub(crate) fn begin(&mut self, span: Span) {
         self.span = span;
         self.due = (None, span.end());
     }
 
     /// The entry's span of time.
-    pub fn span(&self) -> Span {
+    pub(crate) fn span(&self) -> Span {
         self.span
     }
 
     /// Takes the ticks of which the CPU executed nothing since the last call, because it waited for ports.
-    pub fn take_waited(&mut self) -> u64 {
+    pub(crate) fn take_waited(&mut self) -> u64 {
         std::mem::take(&mut self.waited)
     }
 
     /// Lets timers and devices do what is due at `now`.
-    pub fn run_events(&mut self, now: AgreedTime, memory: &mut dyn GuestMemory) {
+    pub(crate) fn run_events(&mut self, now: AgreedTime, memory: &mut dyn GuestMemory) {
         self.core.run_timers(now);
         self.bus.run_events(now, memory);
         self.hear_devices();
     }
 
     /// Passes on to the core what devices have asked for.
-    pub fn hear_devices(&mut self) {
+    pub(crate) fn hear_devices(&mut self) {
         self.core.set_lines(self.bus.lines());
         if let Core::Pc(chipset) = &mut self.core {
             self.bus
@@ -99,7 +99,7 @@ impl System {
     }
 
     /// Tells the processors where a VGA is, after a reset or a restore.
-    pub fn place_vga(&mut self, control: &mut dyn Control) {
+    pub(crate) fn place_vga(&mut self, control: &mut dyn Control) {
         self.aliases = self.bus.aliases();
         if let Some(aliases) = self.aliases {
             control.set_aliases(aliases);
@@ -107,7 +107,7 @@ impl System {
     }
 
     /// When the next timer fires.
-    pub fn next_event(&self) -> Option<AgreedTime> {
+    pub(crate) fn next_event(&self) -> Option<AgreedTime> {
         [self.core.next_event(), self.bus.next_event()]
             .into_iter()
             .flatten()
@@ -115,7 +115,7 @@ impl System {
     }
 
     /// The position up to which nothing is due, at most the entry's end.
-    pub fn next_stop(&mut self) -> u64 {
+    pub(crate) fn next_stop(&mut self) -> u64 {
         let event = self.next_event();
         if event != self.due.0 {
             let position = event.and_then(|time| self.span.position_of(time));
@@ -125,7 +125,7 @@ impl System {
     }
 
     /// Tells the CPU where to stop.
-    pub fn arm(&mut self, control: &mut dyn Control) {
+    pub(crate) fn arm(&mut self, control: &mut dyn Control) {
         self.armed = self.wanted();
         control.set_limit(self.armed.limit);
         control.set_pending(self.armed.pending);

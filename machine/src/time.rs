@@ -14,7 +14,7 @@ pub const TIME_MAX: AgreedTime = AgreedTime(u64::MAX >> 1);
 
 /// One entry's span of agreed time and of positions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Span {
+pub(crate) struct Span {
     start: AgreedTime,
     until: AgreedTime,
     ticks: u64,
@@ -23,7 +23,7 @@ pub struct Span {
 impl Span {
     /// The span of `grant` from `start` on. An end before the start counts as the start, one after
     /// [`TIME_MAX`] as that.
-    pub fn new(start: AgreedTime, grant: Grant) -> Self {
+    pub(crate) fn new(start: AgreedTime, grant: Grant) -> Self {
         Span {
             start,
             until: grant.until.min(TIME_MAX).max(start),
@@ -32,17 +32,17 @@ impl Span {
     }
 
     /// The position at which the entry is used up.
-    pub fn end(&self) -> u64 {
+    pub(crate) fn end(&self) -> u64 {
         self.ticks
     }
 
     /// Agreed time when the entry is used up.
-    pub fn until(&self) -> AgreedTime {
+    pub(crate) fn until(&self) -> AgreedTime {
         self.until
     }
 
     /// Agreed time at `position`.
-    pub fn at(&self, position: u64) -> AgreedTime {
+    pub(crate) fn at(&self, position: u64) -> AgreedTime {
         if position >= self.ticks {
             return self.until;
         }
@@ -51,7 +51,7 @@ impl Span {
     }
 
     /// How many positions pass in `ns` from `position` on, at most up to the end.
-    pub fn ticks_in(&self, ns: u64, position: u64) -> u64 {
+    pub(crate) fn ticks_in(&self, ns: u64, position: u64) -> u64 {
         let length = self.until.0 - self.start.0;
         if length == 0 {
             return 0; // time stands still
@@ -62,7 +62,7 @@ impl Span {
     }
 
     /// The first position whose time is at or after `time`, if this entry reaches it before its end.
-    pub fn position_of(&self, time: AgreedTime) -> Option<u64> {
+    pub(crate) fn position_of(&self, time: AgreedTime) -> Option<u64> {
         if time <= self.start {
             return Some(0);
         }

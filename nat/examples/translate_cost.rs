@@ -1,4 +1,4 @@
-//! What one packet costs: `cargo run --release -p nat --features fuzzing --example translate_cost`.
+//! What one packet costs: `cargo run --profile=quick -p nat --features fuzzing --example translate_cost`.
 //!
 //! Prints nanoseconds per translated packet with a table of 1, 1,000 and 60,000 flows, for small and full packets.
 

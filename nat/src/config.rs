@@ -17,7 +17,7 @@ use crate::{Config, Discard, DropReason, Options, Protocol, Revision, Rule};
 const MTU_BYTES_MIN: [u16; 2] = [576, 1280];
 
 /// Most flows a configuration may ask for: some 550 MiB of tables.
-pub const FLOWS_MAX: u32 = 1 << 20;
+pub(crate) const FLOWS_MAX: u32 = 1 << 20;
 
 /// Most external addresses and forward rules: they are searched one by one for every packet.
 pub const RULES_MAX: usize = 256;
@@ -198,7 +198,7 @@ impl Settings {
 
     /// The guest's own address for the external address `external`: its canonical address. In a routed prefix it is the same
     /// address; in a private one, that which a guest makes of its MAC address (RFC 4291 appendix A).
-    pub fn guest_for(&self, external: IpAddr) -> IpAddr {
+    pub(crate) fn guest_for(&self, external: IpAddr) -> IpAddr {
         match (external, self.options.external_ipv6.and(self.config.prefix)) {
             (IpAddr::V4(_), _) => self.config.guest.ip().into(),
             (IpAddr::V6(_), Some(private)) => address_in(private, self.config.guest_mac).into(),
@@ -207,7 +207,7 @@ impl Settings {
     }
 
     /// The source address in the world of flows that the guest starts from its address `guest`.
-    pub fn external_for(&self, guest: IpAddr) -> IpAddr {
+    pub(crate) fn external_for(&self, guest: IpAddr) -> IpAddr {
         let first = self.config.external.first();
         match guest {
             IpAddr::V4(_) => IpAddr::V4(*first.expect("checked by Settings::new: at least one external address")),
@@ -216,7 +216,7 @@ impl Settings {
     }
 
     /// The guest may send from `address`.
-    pub fn is_guest(&self, address: IpAddr) -> bool {
+    pub(crate) fn is_guest(&self, address: IpAddr) -> bool {
         match address {
             IpAddr::V4(address) => address == self.config.guest.ip(),
             IpAddr::V6(address) => self.config.prefix.is_some_and(|prefix| prefix.contains(address)),
@@ -224,7 +224,7 @@ impl Settings {
     }
 
     /// The world knows the guest under `address`.
-    pub fn is_external(&self, address: IpAddr) -> bool {
+    pub(crate) fn is_external(&self, address: IpAddr) -> bool {
         match (address, self.options.external_ipv6) {
             (IpAddr::V4(address), _) => self.config.external.contains(&address),
             (IpAddr::V6(address), Some(external)) => address == external,
@@ -263,7 +263,7 @@ impl Settings {
     ///
     /// # Errors
     /// No rule lets the world start it.
-    pub fn guest_port(&self, world: &Ends) -> Result<u16, Discard> {
+    pub(crate) fn guest_port(&self, world: &Ends) -> Result<u16, Discard> {
         let mut refusal = DropReason::NotForwarded.into();
         let rules = self.rules.iter().filter(|_| world.transport != Transport::EchoToWorld);
         for rule in rules {
@@ -322,7 +322,7 @@ impl Settings {
 
     /// Whether a rule forwards this packet from the world, or this error about a packet that a forwarded service sent.
     /// Flows are not considered.
-    pub fn forwards_datagram(&self, datagram: &Datagram) -> bool {
+    pub(crate) fn forwards_datagram(&self, datagram: &Datagram) -> bool {
         let name = match (&datagram.payload, datagram.tuple()) {
             (Payload::Error(quoted), _) if self.is_external(quoted.tuple.source) => Ends::toward_world(&quoted.tuple),
             (_, Some(tuple)) => Ends::toward_guest(&tuple),

@@ -65,7 +65,7 @@ pub struct Ends {
 
 impl Ends {
     /// The name in a packet that travels towards the guest.
-    pub fn toward_guest(tuple: &Tuple) -> Self {
+    pub(crate) fn toward_guest(tuple: &Tuple) -> Self {
         let (transport, peer, local) = match tuple.ports {
             Ports::Tcp { source, destination } => (Transport::Tcp, source, destination),
             Ports::Udp { source, destination } => (Transport::Udp, source, destination),
@@ -87,7 +87,7 @@ impl Ends {
     }
 
     /// The name in a packet that travels towards the world.
-    pub fn toward_world(tuple: &Tuple) -> Self {
+    pub(crate) fn toward_world(tuple: &Tuple) -> Self {
         let (transport, local, peer) = match tuple.ports {
             Ports::Tcp { source, destination } => (Transport::Tcp, source, destination),
             Ports::Udp { source, destination } => (Transport::Udp, source, destination),

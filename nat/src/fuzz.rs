@@ -44,7 +44,7 @@ fn nat() -> Nat {
 }
 
 /// The guest's question for the gateway's station, a packet.
-pub fn solicitation() -> Vec<u8> {
+pub(crate) fn solicitation() -> Vec<u8> {
     let (from, to) = (Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 9), gateway::LINK_LOCAL);
     let message = icmpv6::emit(from, to, ndp::NEIGHBOUR_SOLICITATION, 0, [0; 4], &to.octets());
     ipv6::emit(from, to, ipv6::ICMP, &message)

@@ -21,7 +21,7 @@ const VERSION: u16 = 2;
 
 /// Stations remembered; more than one segment holds. The one silent for longest makes room, so a sender that makes up
 /// addresses costs memory only up to here.
-pub const STATIONS_MAX: usize = 4096;
+pub(crate) const STATIONS_MAX: usize = 4096;
 
 /// VLANs of the guest's that are remembered.
 pub const VLANS_MAX: usize = 64;

@@ -30,7 +30,7 @@ const NAMES: [(&str, u8); 7] = [
     ("sctp", 132),
 ];
 /// Stands for every other protocol in `all`. The number is reserved (IANA), so no packet needs it.
-pub const OTHERS: u8 = 255;
+pub(crate) const OTHERS: u8 = 255;
 const EVERY_PORT: (u16, u16) = (1, u16::MAX);
 
 /// A kind of traffic that the world may start towards the guest.
@@ -134,7 +134,7 @@ impl Rule {
     }
 
     /// Whether both have the same rank, and lead some packet to different ports.
-    pub fn contradicts(&self, other: &Rule) -> bool {
+    pub(crate) fn contradicts(&self, other: &Rule) -> bool {
         let port = self.ports.0.max(other.ports.0);
         let address = self.to.unwrap_or([0; 4].into());
         let [own, others] = [self, other].map(|rule| rule.inside(self.protocol, address, port));

@@ -19,11 +19,11 @@ pub const SECOND: IpAddr = IpAddr::V4(Ipv4Addr::new(203, 0, 113, 2));
 /// Somebody in the world.
 pub const CLIENT: IpAddr = IpAddr::V4(Ipv4Addr::new(198, 51, 100, 7));
 /// An address that the guest has chosen in its prefix.
-pub const GUEST6: IpAddr = IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0x77, 0, 0x5054, 0xff, 0xfe00, 1));
+pub(crate) const GUEST6: IpAddr = IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0x77, 0, 0x5054, 0xff, 0xfe00, 1));
 /// Another one.
-pub const SECOND6: IpAddr = IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0x77, 0, 0, 0, 0, 2));
+pub(crate) const SECOND6: IpAddr = IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0x77, 0, 0, 0, 0, 2));
 /// Somebody in the world.
-pub const CLIENT6: IpAddr = IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0x51, 0, 0, 0, 0, 7));
+pub(crate) const CLIENT6: IpAddr = IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0x51, 0, 0, 0, 0, 7));
 /// The guest's station address.
 pub const GUEST_MAC: [u8; 6] = [0x52, 0x54, 0, 0, 0, 1];
 /// The gateway's station address.
@@ -141,14 +141,14 @@ pub fn from_guest(packet: &[u8]) -> Vec<u8> {
 }
 
 /// Changes the bytes of an IPv4 header and makes its checksum right again.
-pub fn with_header(mut packet: Vec<u8>, change: impl FnOnce(&mut [u8])) -> Vec<u8> {
+pub(crate) fn with_header(mut packet: Vec<u8>, change: impl FnOnce(&mut [u8])) -> Vec<u8> {
     change(&mut packet);
     repair_header(&mut packet);
     packet
 }
 
 /// Makes the header's checksum right, so that damaged packets get past it. An IPv6 header has none.
-pub fn repair_header(packet: &mut [u8]) {
+pub(crate) fn repair_header(packet: &mut [u8]) {
     let len = match packet.first() {
         Some(first) if first >> 4 != 6 => usize::from(first & 15) * 4,
         _ => return,
@@ -161,7 +161,7 @@ pub fn repair_header(packet: &mut [u8]) {
 }
 
 /// Every checksum of the packet equals etherparse's full calculation.
-pub fn assert_checksums(packet: &[u8]) {
+pub(crate) fn assert_checksums(packet: &[u8]) {
     let headers = PacketHeaders::from_ip_slice(packet).expect("a packet");
     let payload = headers.payload.slice();
     let transport = headers.transport.expect("a transport header");

@@ -163,7 +163,7 @@ pub fn announcement(mac: Mac) -> Vec<u8> {
 }
 
 /// The same for an `address` of the guest.
-pub fn announcement_of(address: Ipv6Addr, mac: Mac) -> Vec<u8> {
+pub(crate) fn announcement_of(address: Ipv6Addr, mac: Mac) -> Vec<u8> {
     advertisement(address, mac, (ALL_NODES, ALL_NODES_STATION), OVERRIDE)
 }
 

@@ -214,7 +214,7 @@ impl Ingress {
     }
 
     /// The guest sends this packet, through whichever node: notes its source if that is in the prefix.
-    pub fn note_source(&mut self, packet: &[u8]) {
+    pub(crate) fn note_source(&mut self, packet: &[u8]) {
         if let (
             Mode::Routed {
                 prefix: Some(prefix), ..

@@ -42,7 +42,7 @@ mod bounded;
 pub mod counters;
 pub mod devices;
 pub mod discovery;
-pub mod duplicate_ack;
+mod duplicate_ack;
 pub mod egress;
 pub mod groups;
 pub mod guard;

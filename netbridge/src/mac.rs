@@ -16,29 +16,29 @@ impl Mac {
     }
 
     /// One station: neither a group nor all zeroes.
-    pub fn is_station(self) -> bool {
+    pub(crate) fn is_station(self) -> bool {
         !self.is_group() && self.0 != [0; 6]
     }
 
     /// 01-80-C2-00-00-00 to -0F: between two neighbouring bridges only (spanning tree, pause, LLDP, LACP); a bridge
     /// never forwards them (IEEE 802.1Q 8.6.3).
-    pub fn is_bridge_local(self) -> bool {
+    pub(crate) fn is_bridge_local(self) -> bool {
         self.0[..5] == [0x01, 0x80, 0xc2, 0x00, 0x00] && self.0[5] <= 0x0f
     }
 
     /// An IPv6 multicast group (RFC 2464 section 7).
-    pub fn is_ipv6_group(self) -> bool {
+    pub(crate) fn is_ipv6_group(self) -> bool {
         self.0[..2] == [0x33, 0x33]
     }
 
     /// A multicast group of either version of IP (RFC 1112 section 6.4).
-    pub fn is_ip_group(self) -> bool {
+    pub(crate) fn is_ip_group(self) -> bool {
         self.is_ipv6_group() || self.0[..3] == [0x01, 0x00, 0x5e]
     }
 
     /// One of the groups by which hosts find their routers and each other: all nodes, and those who may have the address
     /// that is asked for (RFC 4291 section 2.7.1).
-    pub fn is_discovery_group(self) -> bool {
+    pub(crate) fn is_discovery_group(self) -> bool {
         self.is_ipv6_group() && (self.0[2] == 0xff || self.0[2..] == [0, 0, 0, 1])
     }
 }

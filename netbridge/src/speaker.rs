@@ -23,7 +23,7 @@ pub struct Segment {
 
 impl Segment {
     /// Whether broadcasts are another node's business.
-    pub fn holds_back(&self) -> bool {
+    pub(crate) fn holds_back(&self) -> bool {
         self.defers && self.is_shared
     }
 

@@ -6,6 +6,7 @@
 //! | `QUORATE_BENCH=default,wear` | runs only these of the [`GROUPS`]; the file keeps the figures of the others |
 //! | `QUORATE_BENCH=page` | measures nothing; puts the file's groups into `published.json`, and writes the [pages](page::PAGES) and the README's figures from that |
 #![allow(clippy::unwrap_used)] // in the helpers it shares with the tests
+#![allow(unreachable_pub)] // a test program has no interface
 
 mod bounds;
 mod default_installation;

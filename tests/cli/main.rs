@@ -1,5 +1,7 @@
 //! The real program: exit codes, messages, and the log commands on a SQLite store.
 
+#![allow(unreachable_pub)] // a test program has no interface
+
 mod import;
 mod socket;
 

@@ -17,7 +17,7 @@ fn run_for(seconds: u64) {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn votes_in_turns_find_wrong_bits_and_checkpoints_come_when_somebody_needs_one() {
     let guest = BusyGuest::new(1024);
     let Some(mut lab) = guest.start(3) else { return };
@@ -58,7 +58,7 @@ fn votes_in_turns_find_wrong_bits_and_checkpoints_come_when_somebody_needs_one()
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn a_backup_and_a_planned_stop_get_a_checkpoint_that_the_budget_would_not_give() {
     let guest = BusyGuest::new(1024);
     let Some(mut lab) = guest.start(2) else { return };

@@ -182,7 +182,7 @@ fn linux_with_two_processors_gets_a_disk_and_a_nic() {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn a_pc_gets_a_disk_and_a_nic() {
     linux_gets_a_disk_and_a_nic(GuestKind::PcShell, "");
 }

@@ -13,8 +13,6 @@ use quorate_demo::topology::uplink_address;
 use quorate_demo::transactions::{Client, MAIL, Transcript};
 use quorate_protocol::replica::Readiness;
 
-use crate::checkpoints::directory_client;
-
 /// Transactions that must be acknowledged between two faults: the guest really works again.
 const BETWEEN_LDAP: usize = 20;
 const BETWEEN_MAIL: usize = 2;
@@ -247,7 +245,7 @@ fn the_clock_is_right_after_an_outage_of_the_database() {
 }
 
 #[test]
-#[ignore = "takes minutes: make soak"]
+#[ignore = "takes minutes: make test-all"]
 fn the_clock_is_right_after_an_outage_of_three_minutes() {
     is_right_after(Duration::from_secs(180), Duration::from_secs(300));
 }

@@ -72,7 +72,7 @@ fn it_prints_one_json_object_and_nothing_else() {
 }
 
 #[test]
-#[ignore = "boots Debian and compiles on three nodes: make soak"]
+#[ignore = "boots Debian and compiles on three nodes: make test-all"]
 fn the_office_works_on_and_grows() {
     let directory = tempfile::tempdir().unwrap();
     let Some(child) = start(directory.path(), &["--guest", "office", "--json"]) else {
@@ -96,7 +96,7 @@ fn intruder() -> Option<PathBuf> {
 #[test]
 fn a_node_that_was_taken_over_is_put_out_and_the_doors_go_on() {
     let Some(program) = intruder() else {
-        return skip("the intruder is not built (cargo build --release --example intruder)");
+        return skip("the intruder is not built (cargo build --profile=quick --example intruder)");
     };
     let directory = tempfile::tempdir().unwrap();
     let arguments = ["--json", "--guest", "door", "--intruder", program.to_str().unwrap()];

@@ -196,7 +196,7 @@ fn space_comes_back(lab: &Lab) {
 }
 
 #[test]
-#[ignore = "a quarter of an hour: make soak"]
+#[ignore = "a quarter of an hour: make test-all"]
 fn fio_and_pgbench_find_nothing_wrong_after_faults_and_deleted_data_frees_its_space() {
     let Some((mut lab, disks)) = start() else { return };
     begin_work();

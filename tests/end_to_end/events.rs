@@ -110,13 +110,13 @@ fn a_lost_host_is_told_and_remembered_after_a_loss_of_all_power() {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn so_it_is_beside_a_database() {
     a_lost_host_is_told_and_remembered(&Setup::floating(StoreKind::Postgres));
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn text_stays_text_for_each_kind_of_target() {
     let files = tempfile::tempdir().unwrap();
     let (at, certificates) = (
@@ -217,7 +217,7 @@ fn text_stays_text_for_each_kind_of_target() {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn the_work_the_panic_and_the_reboot_of_a_pc_are_recorded() {
     let guest = harness::lab::busy::BusyGuest::new(512);
     let Some(lab) = guest.start(1) else { return };

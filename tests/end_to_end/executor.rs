@@ -51,7 +51,7 @@ fn descriptors(pid: u32) -> Vec<String> {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn a_stopped_one_is_killed_and_holds_up_no_end() {
     let Some(mut lab) = Lab::start(&Setup::on(StoreKind::BuiltIn)) else {
         return;

@@ -19,9 +19,6 @@ const MEDIUM: usize = 20 << 20;
 /// The fault strikes when every transfer has moved one part in so many: in their middle, however fast they are.
 const UNDER_WAY: u64 = 8;
 
-/// A takeover takes fractions of a second; a client without an answer for so long has seen more than that.
-const STALL: Duration = Duration::from_secs(3);
-
 /// Upload, download, echo and a conversation run; `strike` happens in their middle. All must end with every byte right.
 fn transfers_survive(lab: &mut Lab, bytes: usize, strike: impl FnOnce(&mut Lab)) -> Transcript {
     let data = bulk::payload(bytes);

@@ -55,7 +55,7 @@ fn all_roles_leave_a_host_that_drops_large_packets_or_has_a_slow_disk() {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn each_role_leaves_a_host_that_stalls() {
     table(&STALLS, &ROLES, Duration::ZERO);
     table(&[Fault::Mute, Fault::Flaps], &[Role::All], Duration::from_secs(5));
@@ -63,13 +63,13 @@ fn each_role_leaves_a_host_that_stalls() {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn each_role_leaves_a_slow_host() {
     table(&SLOWNESS, &ROLES, Duration::ZERO);
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn no_member_gives_its_vote_up_in_two_minutes() {
     std::thread::scope(|scope| {
         for fault in [Fault::Cut, Fault::DropsLarge, Fault::Loss(30), Fault::Frozen] {
@@ -79,7 +79,7 @@ fn no_member_gives_its_vote_up_in_two_minutes() {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn roles_leave_a_sick_host_beside_a_busy_pc() {
     let guest = BusyGuest::new(1024);
     let Some((lab, _files)) = start(guest.setup(3)) else {
@@ -94,7 +94,7 @@ fn roles_leave_a_sick_host_beside_a_busy_pc() {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn a_slow_or_far_voter_carries_a_failover_and_one_that_could_not_counts_against_it() {
     for fault in [Fault::Fsync(200), Fault::Far(80), Fault::SdCard] {
         with_lab(|lab| {
@@ -130,7 +130,7 @@ fn a_slow_or_far_voter_carries_a_failover_and_one_that_could_not_counts_against_
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn hosts_are_judged_through_a_firewall_that_passes_no_udp_between_members() {
     with_lab(|lab| {
         nft(
@@ -172,7 +172,7 @@ fn a_wrong_clock_and_a_rival_for_the_address_are_named_and_the_time_stays() {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn a_host_with_a_strict_rp_filter_takes_the_packets_that_another_one_sends_for_the_guest() {
     let Some(lab) = Lab::start(&small()) else { return };
     let _services = lab.start_lan_services();
@@ -192,7 +192,7 @@ fn a_host_with_a_strict_rp_filter_takes_the_packets_that_another_one_sends_for_t
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn a_guest_with_only_ipv6_is_probed_and_drilled() {
     let network_extra = small().network_extra.replace(&FLOATING.to_string(), "192.0.0.8").leak();
     let Some(lab) = Lab::start_nodes(&Setup {

@@ -77,7 +77,7 @@ fn u_boot_boots_while_a_node_dies() {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn the_directory_on_a_pc_survives_two_hosts() {
     let directory = tempfile::tempdir().unwrap();
     let arguments = ["--json", "--guest", "ldap", "--board", "pc-x86-64", "--store", "etcd"];
@@ -92,7 +92,7 @@ fn the_directory_on_a_pc_survives_two_hosts() {
 
 /// Each boots for a minute or more.
 #[test]
-#[ignore = "takes minutes: make soak"]
+#[ignore = "takes minutes: make test-all"]
 fn every_image_boots_while_a_node_dies() {
     let systems = [
         "debian-arm64",
@@ -108,7 +108,7 @@ fn every_image_boots_while_a_node_dies() {
 }
 
 #[test]
-#[ignore = "takes minutes: make soak"]
+#[ignore = "takes minutes: make test-all"]
 fn a_cloud_image_learns_its_name_its_keys_and_its_files() {
     GuestKind::Cloud.settings(); // while there is a way to Debian's packages
     let setup = Setup {

@@ -55,7 +55,7 @@ fn read_until(log: &mut impl BufRead, wanted: &str) {
 }
 
 #[test]
-#[ignore = "takes minutes: make soak"]
+#[ignore = "takes minutes: make test-all"]
 fn debian_is_installed_from_a_cd_while_a_host_is_lost() {
     let disk = tempfile::NamedTempFile::new().unwrap();
     disk.as_file().set_len(1 << 30).unwrap();

@@ -2,6 +2,7 @@
 //! something broken on purpose.
 
 #![allow(clippy::unwrap_used)] // also in the helpers of tests: a broken assumption is a failed test
+#![allow(unreachable_pub)] // a test program has no interface
 
 mod agent;
 mod browser;
@@ -56,6 +57,7 @@ mod snapshots;
 mod sniffer;
 mod store;
 mod switch;
+mod systems;
 mod upgrade;
 mod web;
 mod web_hosts;

@@ -40,7 +40,7 @@ const FAULTS: [Fault; 3] = [
 ];
 
 #[test]
-#[ignore = "needs etcd and Patroni, and minutes: make soak"]
+#[ignore = "needs etcd and Patroni, and minutes: make test-all"]
 fn every_primary_of_the_database_is_lost_in_a_row() {
     let setup = Setup {
         cluster_extra: OFTEN, // one is being stored when the primary is lost

@@ -49,7 +49,7 @@ fn three_hundred_broadcasts_arrive_and_the_next_speaker_repeats_the_guests_membe
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn a_further_mac_address_works_and_moves_with_the_speaker() {
     const MAC: &str = "00:00:5e:00:01:07";
     let Some(mut lab) = bridged(GuestKind::Shell) else {

@@ -60,7 +60,7 @@ fn linux_gets_processors_and_loses_a_node() {
 }
 
 #[test]
-#[ignore = "takes minutes: make soak"]
+#[ignore = "takes minutes: make test-all"]
 fn a_pc_gets_processors_and_memory_and_gives_them_back() {
     GuestKind::PcShell.settings(); // while there is a way to Debian's packages
     let setup = Setup {

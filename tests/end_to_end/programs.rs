@@ -254,7 +254,7 @@ fn assert_the_guest_keeps_to_its_place(lab: &Lab, shell: &Guest) {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn real_programs_work_through_a_drain_and_the_loss_of_a_host() {
     if !has_ipv6() {
         return skip("this kernel has no IPv6");

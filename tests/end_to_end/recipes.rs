@@ -125,7 +125,7 @@ fn provider() -> Peer {
 }
 
 #[test]
-#[ignore = "takes minutes: make soak"]
+#[ignore = "takes minutes: make test-all"]
 fn a_router_keeps_its_pppoe_session_and_its_clients_connections() {
     let setup = Setup {
         second_nic: true,
@@ -229,7 +229,7 @@ impl Datagrams {
 }
 
 #[test]
-#[ignore = "takes minutes: make soak"]
+#[ignore = "takes minutes: make test-all"]
 fn a_sip_call_goes_on_with_its_rtp_stream() {
     let Some(mut lab) = Lab::start_nodes(&bridged_pc()) else {
         return;
@@ -274,7 +274,7 @@ fn a_sip_call_goes_on_with_its_rtp_stream() {
 
 /// The device is a pseudo-terminal, behind which `tee` answers each line with itself. The guest counts, and checks each answer.
 #[test]
-#[ignore = "takes minutes: make soak"]
+#[ignore = "takes minutes: make test-all"]
 fn a_session_with_a_serial_device_loses_no_byte() {
     const HEADING: &str = "A serial device";
     const COUNT: &str =
@@ -315,7 +315,7 @@ fn a_session_with_a_serial_device_loses_no_byte() {
 }
 
 #[test]
-#[ignore = "takes minutes: make soak"]
+#[ignore = "takes minutes: make test-all"]
 fn the_watchdog_resets_a_guest_that_hangs_and_none_whose_log_pauses() {
     /// Four times the recipe's timeout.
     const OUTAGE: Duration = Duration::from_secs(20);

@@ -451,7 +451,7 @@ fn damage_in_a_copy_of_the_disks_is_mended_while_the_guest_runs() {
 
 /// PostgreSQL in the guest counts what its clients have seen acknowledged.
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn pgbench_keeps_its_connections_and_transactions_when_the_database_is_destroyed() {
     const TRANSACTIONS: usize = 1500;
     let disk = built("tests/guests/debian/database-disk");

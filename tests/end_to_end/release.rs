@@ -73,7 +73,7 @@ fn upgrade_and_restart_hosts(lab: &mut Lab, client_goes_on: impl Fn(&Lab)) {
 }
 
 #[test]
-#[ignore = "builds the release: make soak"]
+#[ignore = "builds the release: make test-all"]
 fn three_hosts_of_the_latest_release_are_upgraded_and_rolled_back_under_a_connection() {
     let setup = Setup {
         guest: GuestKind::Freertos,
@@ -106,7 +106,7 @@ fn three_hosts_of_the_latest_release_are_upgraded_and_rolled_back_under_a_connec
 }
 
 #[test]
-#[ignore = "builds the release: make soak"]
+#[ignore = "builds the release: make test-all"]
 fn the_default_installation_of_the_latest_release_is_upgraded_and_rolled_back_under_a_connection() {
     python();
     let Some((mut lab, _versions)) = start_release(Setup::default_installation()) else {
@@ -128,7 +128,7 @@ fn the_default_installation_of_the_latest_release_is_upgraded_and_rolled_back_un
 
 /// Each version's shadow process follows a snapshot that the other takes, and the release's also meets votes on parts of the memory.
 #[test]
-#[ignore = "builds the release: make soak"]
+#[ignore = "builds the release: make test-all"]
 fn a_busy_guest_of_the_latest_release_is_upgraded_and_rolled_back() {
     let guest = BusyGuest::new(1024);
     let Some((lab, _versions)) = start_release(guest.setup(1)) else {

@@ -251,7 +251,7 @@ fn only_an_operator_types_at_a_screen() {
 }
 
 #[test]
-#[ignore = "builds and boots a PC: make soak"]
+#[ignore = "builds and boots a PC: make test-all"]
 fn only_an_operator_types_at_the_screen_of_a_pc() {
     only_an_operator_types(GuestKind::PcShell);
 }

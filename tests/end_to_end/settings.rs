@@ -303,7 +303,7 @@ fn a_running_pc_gets_other_cds_also_on_a_node_that_was_away() {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn a_guest_that_is_off_gets_other_hardware_and_keeps_its_disk() {
     let setup = Setup {
         guest: GuestKind::Shell,
@@ -367,7 +367,7 @@ fn a_guest_that_is_off_gets_other_hardware_and_keeps_its_disk() {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn a_pc_keeps_its_hardware_until_it_is_changed_and_then_keeps_its_disk() {
     const LAST_SECTOR: &str = "$(($(cat /sys/block/vda/size) - 1))";
     GuestKind::PcShell.settings(); // while there is a way to Debian's packages

@@ -73,7 +73,7 @@ fn created_ns(lab: &Lab, index: usize) -> Option<u64> {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn a_snapshot_has_the_real_time_after_a_pause_that_is_not_made_up() {
     let Some(lab) = Lab::start(&Setup::on(StoreKind::Postgres)) else {
         return;

@@ -46,7 +46,7 @@ fn start(model: &str, guest: GuestKind, condition: &str) -> Option<(Lab, TempDir
 
 /// The emulated host begins the store, and the quorum then needs it.
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn each_small_processor_carries_a_failover() {
     // Snowridge has the cores of a Celeron N5105, and Haswell has AVX2 without ADX.
     for model in [V2, V2_WITH_AES, "Snowridge", "Haswell"] {
@@ -69,7 +69,7 @@ fn each_small_processor_carries_a_failover() {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn a_host_without_aes_and_avx_computes_the_same_pc() {
     let Some((mut lab, _files)) = start(V2, GuestKind::PcShell, "[ -e $node/booted ]") else {
         return;

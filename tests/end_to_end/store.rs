@@ -115,7 +115,7 @@ fn the_third_host_goes_on_after_two_are_lost_and_they_join_it_again() {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn hosts_without_holes_and_hard_links_join_a_recovered_host_again() {
     let setup = Setup {
         cluster_extra: ON_NODES,
@@ -378,7 +378,7 @@ fn a_new_file_of_the_guest_lies_on_each_host_once() {
 }
 
 #[test]
-#[ignore = "an hour: make soak"]
+#[ignore = "an hour: make test-all"]
 fn etcds_size_and_memory_level_off_under_mixed_traffic() {
     const THIRD: Duration = Duration::from_secs(20 * 60);
     let Some(lab) = Lab::start(&Setup::floating(StoreKind::BuiltIn)) else {

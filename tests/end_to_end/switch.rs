@@ -143,7 +143,7 @@ fn a_floating_address_survives_a_drain_and_a_loss_of_power() {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn a_floating_address_with_taps_in_bridges() {
     let setup = Setup {
         switch: Some(Attachment::BridgeWithTap),
@@ -158,7 +158,7 @@ fn a_floating_address_with_taps_in_bridges() {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn speakers_lose_their_power_in_a_row_and_come_back() {
     let Some(mut lab) = floating(&Setup::floating(StoreKind::BuiltIn)) else {
         return;
@@ -268,7 +268,7 @@ fn a_bridged_guest_gets_broadcasts_once_and_outlives_a_tap_that_leaves_its_bridg
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn a_bridged_guest_gets_the_ipv6_multicast_of_a_group_that_it_joins() {
     let Some(lab) = bridged(GuestKind::Shell) else { return };
     lab.cluster.wait_ready(TIMEOUT).unwrap();

@@ -245,7 +245,7 @@ fn a_version_that_fails_does_not_lose_the_machine() {
 
 /// Several appends are under way when the cutover comes.
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn nodes_in_different_cities_cut_over() {
     let version = Some("1.0");
     let Some(lab) = Lab::start(&Setup {
@@ -265,7 +265,7 @@ fn nodes_in_different_cities_cut_over() {
 
 /// A shadow that hangs stops counting; one that dies fails; and one that dies as the node is replaced by its predecessor.
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn successors_that_hang_and_die() {
     let Some(lab) = start(StoreKind::BuiltIn, EVERY_SECOND) else {
         return;
@@ -304,7 +304,7 @@ fn successors_that_hang_and_die() {
 
 /// After a switch at which every node took a whole state, none has a mark at the last checkpoint.
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn checkpoints_go_on_after_all_nodes_took_the_whole_state() {
     let Some(mut lab) = start(StoreKind::BuiltIn, EVERY_SECOND) else {
         return;
@@ -385,7 +385,7 @@ fn settings_that_change_during_the_shadow_run_end_it() {
 
 /// The lock stands for an outage right after the switch's commit. `node` is where starts are counted.
 #[test]
-#[ignore = "waits for twenty seconds: make soak"]
+#[ignore = "waits for twenty seconds: make test-all"]
 fn an_outage_of_the_database_is_no_failure_of_the_new_version() {
     let Some(mut lab) = start(StoreKind::Postgres, EVERY_SECOND) else {
         return;

@@ -512,7 +512,7 @@ fn settle(page: &Page) {
 }
 
 #[test]
-#[ignore = "starts another cluster and browser: make soak"]
+#[ignore = "starts another cluster and browser: make test-all"]
 fn the_screen_follows_the_mode_of_a_vga() {
     let secrets = Secrets::new();
     let Some((lab, browser)) = secrets.start(crate::systems::setup("grub", 64), false) else {

@@ -19,7 +19,7 @@ pub fn browser_for(lab: &Lab, hosts: &[&str]) -> Browser {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn the_first_line_says_whether_the_machine_is_protected() {
     let Some(mut lab) = Lab::boot_all(Layout::Floating) else {
         return;

@@ -150,6 +150,7 @@ const OPENSSL: &str = r#"KEY='-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes
     cp ca.crt root.crt"#;
 
 #[test]
+#[ignore = "make test-all"]
 fn a_servers_certificate_counts_where_psql_believes_it() {
     let Some(mut server) = Server::start() else { return };
     for (make, has_chain, has_name) in [

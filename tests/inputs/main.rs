@@ -1,5 +1,6 @@
 //! Files and values as people have them, through the real program. Each gives what its clean form gives, or a message with the cause.
 #![allow(clippy::unwrap_used)] // also in the helpers of tests: a broken assumption is a failed test
+#![allow(unreachable_pub)] // a test program has no interface
 
 mod database;
 mod descriptions;

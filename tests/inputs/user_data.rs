@@ -67,6 +67,7 @@ const YAML: &[&str] = &[
 ];
 
 #[test]
+#[ignore = "make test-all"]
 fn it_is_accepted_exactly_when_cloud_init_uses_it() {
     let mut texts: Vec<String> = BEGINNINGS
         .iter()

@@ -7,6 +7,7 @@
 //! and prints what it tried and what it saw come of it ([`Tried`]).
 
 #![allow(clippy::unwrap_used)] // a broken assumption is a failed test
+#![allow(unreachable_pub)] // a test program has no interface
 
 mod attacks;
 mod history;

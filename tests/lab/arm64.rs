@@ -82,7 +82,7 @@ fn assert_emulated(lab: &Lab, unit: &str) {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn a_witness_carries_the_failover_of_two_x86_nodes() {
     let Some(mut lab) = boot() else { return };
     lab.nodes = &HOSTS[..2];
@@ -125,7 +125,7 @@ fn assert_same_digests(lab: &Lab, hosts: &[&str]) {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn a_node_computes_the_same_pc_as_two_x86_nodes() {
     let Some(lab) = boot() else { return };
     let mut site = Site::install(lab, 3, "");

@@ -202,7 +202,7 @@ fn a_backup_runs_again_on_the_built_in_store() {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn a_backup_runs_again_on_postgresql() {
     let Some(lab) = Lab::start(Layout::Floating) else {
         return;

@@ -163,7 +163,7 @@ fn two_nodes_and_a_witness_beside_debians_own_etcd() {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn a_witness_reports_on_a_node_at_its_new_address() {
     let Some(mut lab) = Lab::boot_all(Layout::Floating) else {
         return;
@@ -180,7 +180,7 @@ fn a_witness_reports_on_a_node_at_its_new_address() {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn a_machine_moves_from_postgresql_to_the_built_in_store_and_back() {
     let Some(mut lab) = Lab::start(Layout::Floating) else {
         return;

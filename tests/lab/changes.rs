@@ -24,7 +24,7 @@ pub fn wait_until_protected(lab: &Lab, host: &str) {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn a_witness_is_removed_added_and_made_a_node() {
     let Some(mut lab) = start(2) else { return };
     let ([add, remove], [promote, join]) = (
@@ -115,13 +115,13 @@ fn get_new_addresses(nodes: usize) {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn three_nodes_get_new_addresses_in_turn_and_at_once() {
     get_new_addresses(3);
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn two_nodes_and_a_witness_get_new_addresses_in_turn_and_at_once() {
     get_new_addresses(2);
 }
@@ -167,7 +167,7 @@ fn change_keys(lab: &mut Lab) {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn after_a_change_of_the_keys_the_former_ones_get_in_nowhere() {
     let Some(mut lab) = start(2) else { return };
     change_keys(&mut lab);
@@ -175,7 +175,7 @@ fn after_a_change_of_the_keys_the_former_ones_get_in_nowhere() {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn the_key_of_a_cluster_beside_a_database_changes() {
     let Some(mut lab) = Lab::start(Layout::Floating) else {
         return;
@@ -184,7 +184,7 @@ fn the_key_of_a_cluster_beside_a_database_changes() {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn a_restore_invites_the_witness_again() {
     let Some(lab) = start(2) else { return };
     lab.on("a", "quorate backup /root/backups");

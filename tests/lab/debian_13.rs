@@ -14,7 +14,7 @@ fn of_readme(start: &str, end: &str) -> String {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn the_readmes_installation_outlives_a_host() {
     let Some(mut lab) = Lab::boot_release(Layout::Floating, "", "trixie") else {
         return;

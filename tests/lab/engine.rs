@@ -92,13 +92,13 @@ fn there_is_a_way_out(nodes: usize) {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn there_is_a_way_out_with_three_nodes() {
     there_is_a_way_out(3);
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn there_is_a_way_out_with_a_witness() {
     there_is_a_way_out(2);
 }

@@ -56,7 +56,7 @@ fn warnings(lab: &Lab, host: &str) -> String {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn the_death_of_the_witness_of_the_quorum_and_of_all_power_is_told() {
     let Some((mut lab, hook)) = start() else { return };
     lab.on("b", "quorate wait && quorate notify test");
@@ -112,7 +112,7 @@ fn the_death_of_the_witness_of_the_quorum_and_of_all_power_is_told() {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn planned_work_sends_nothing_and_a_new_installation_runs_the_machines() {
     let Some((mut lab, hook)) = start() else { return };
     let [_, timer] = steps("how-to/operating", "Reboot the hosts in turn");

@@ -98,7 +98,7 @@ impl Site {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn one_ldap_connection_lives_and_every_acknowledged_write_is_found() {
     let Some(mut site) = Site::start() else { return };
     let silent = |host, is_silent| move |_: &mut Site| set_silent(Layout::Floating, host, is_silent);

@@ -58,7 +58,7 @@ fn assert_connections_go_round(lab: &Lab, addresses: &[&str]) {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn a_floating_address_goes_round_hosts_with_firewalls() {
     let Some(mut lab) = Lab::boot_with(Layout::Floating, PACKAGES) else {
         return;
@@ -77,7 +77,7 @@ fn a_floating_address_goes_round_hosts_with_firewalls() {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn a_bridged_guest_goes_round_hosts_with_stp_and_br_netfilter() {
     let Some(mut lab) = Lab::boot_with(Layout::Bridged, PACKAGES) else {
         return;
@@ -107,7 +107,7 @@ fn a_bridged_guest_goes_round_hosts_with_stp_and_br_netfilter() {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn anycast_goes_round_hosts_that_forward_nothing() {
     let Some(lab) = Lab::start(Layout::Anycast) else { return };
     for host in HOSTS {

@@ -110,7 +110,7 @@ fn go_round(lab: &mut Lab, mut cycle: impl FnMut(&mut Lab, &Killer)) {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn installing_restoring_and_destroying() {
     let Some(mut lab) = start(2) else { return };
     lab.on("a", "quorate backup /root/backups");
@@ -138,7 +138,7 @@ fn installing_restoring_and_destroying() {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn adding_promoting_replacing_and_removing_a_host() {
     let Some(mut lab) = start(2) else { return };
     go_round(&mut lab, |lab, killer| {
@@ -167,7 +167,7 @@ fn adding_promoting_replacing_and_removing_a_host() {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn changing_addresses_and_keys() {
     let Some(mut lab) = start(3) else { return };
     lab.on("b", "ip addr add 10.9.0.42/24 dev m0");
@@ -194,7 +194,7 @@ fn changing_addresses_and_keys() {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn changing_the_settings_and_the_guest() {
     let Some(mut lab) = start(3) else { return };
     go_round(&mut lab, |lab, killer| {
@@ -226,7 +226,7 @@ fn changing_the_settings_and_the_guest() {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn recovering() {
     let Some(mut lab) = start(3) else { return };
     go_round(&mut lab, |lab, killer| {
@@ -239,7 +239,7 @@ fn recovering() {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn moving_between_stores() {
     let Some(mut lab) = Lab::start(Layout::Floating) else {
         return;

@@ -2,6 +2,7 @@
 //! notices of all that operators and bad days do. `make lab` leaves it running to play with.
 
 #![allow(clippy::unwrap_used)] // also in the helpers of tests: a broken assumption is a failed test
+#![allow(unreachable_pub)] // a test program has no interface
 
 mod age;
 mod arm64;
@@ -204,7 +205,7 @@ fn an_upgrade_restarts_nothing() {
 
 /// The service stays the same through a switch, in its sandbox and with its watchdog.
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn a_switch_under_systemd() {
     let Some(mut lab) = Lab::start(Layout::Anycast) else {
         return;
@@ -241,7 +242,7 @@ fn a_switch_under_systemd() {
 
 /// The service gets the certificate as a credential, and its sandbox lets the process for time travel work.
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn the_browser_console_works_in_the_sandbox() {
     let Some(lab) = Lab::start(Layout::Anycast) else { return };
     let certificates = Certificates::make(&lab.folder.path().join("web"), "IP:127.0.0.1", "nobody");

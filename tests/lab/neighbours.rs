@@ -7,7 +7,7 @@ use crate::manual::paste;
 use crate::procedures::refuses;
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn a_second_machine_gets_no_address_and_no_port_of_the_first() {
     let Some(lab) = start(2) else { return };
     let init = |port: &str, external: &str| {
@@ -86,7 +86,7 @@ fn a_second_machine_gets_no_address_and_no_port_of_the_first() {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn a_second_machine_adds_no_chores() {
     let Some(lab) = start(2) else { return };
     let hosts = "--node a=10.9.0.11 --node b=10.9.0.12 --witness c=10.9.0.13";
@@ -140,7 +140,7 @@ fn a_second_machine_adds_no_chores() {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn root_takes_no_address_and_no_file_from_what_the_node_has_written() {
     let Some(lab) = start(2) else { return };
     lab.on(

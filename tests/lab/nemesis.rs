@@ -354,25 +354,25 @@ fn run_all(setup: Setup) {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn no_acknowledged_write_is_lost_and_the_hosts_heal() {
     run_all(Setup { nodes: 3, is_pc: false });
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn no_acknowledged_write_is_lost_with_a_witness() {
     run_all(Setup { nodes: 2, is_pc: false });
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn no_acknowledged_write_is_lost_by_a_pc() {
     run_all(Setup { nodes: 2, is_pc: true });
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn each_fault_is_recorded_and_told_within_a_minute() {
     let Some(mut site) = Site::start(0, Setup { nodes: 3, is_pc: false }, "postfix") else {
         return;

@@ -79,7 +79,7 @@ fn lines(lab: &Lab, command: &str) -> Vec<String> {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn no_number_makes_a_command_or_a_service_panic() {
     let Some(mut lab) = Lab::boot_all(Layout::Floating) else {
         return;

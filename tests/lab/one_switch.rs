@@ -66,7 +66,7 @@ fn a_floating_address_needs_no_setting_of_the_hosts() {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn a_floating_address_outlives_nodes_and_hosts() {
     let Some(mut lab) = Lab::start(Layout::Floating) else {
         return;
@@ -107,7 +107,7 @@ fn wait_settings_read(lab: &Lab, host: &str) {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn a_floating_address_outlives_mistakes_on_its_host_and_changes_only_when_applied() {
     let Some(lab) = Lab::start(Layout::Floating) else {
         return;
@@ -181,7 +181,7 @@ fn a_floating_address_outlives_mistakes_on_its_host_and_changes_only_when_applie
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn a_tap_joins_its_bridge_at_every_boot() {
     let Some(mut lab) = Lab::start(Layout::Bridged) else {
         return;

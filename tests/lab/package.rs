@@ -126,7 +126,7 @@ fn an_upgrade_moves_the_units_and_obeys_the_policy_and_a_purge_empties_a_mounted
 
 /// As with a separate /var, which systemd mounts after it has run the generators.
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn a_boot_isolates_the_same_machines_as_a_reload_if_their_disk_is_mounted_late() {
     let Some(mut lab) = Lab::boot_all(Layout::Floating) else {
         return;

@@ -232,7 +232,7 @@ fn hosts_come_go_and_are_lost() {
 
 /// Containers have no block devices, so a bind mount of a directory stands for the new disk.
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn the_data_moves_to_another_disk() {
     let Some(mut lab) = Lab::start_bare() else { return };
     let steps = steps("tutorial/install", "Put the data on another disk").map(|step| {

@@ -150,13 +150,13 @@ fn no_order_takes_an_answer_back(nodes: usize) {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn no_order_of_outages_takes_an_answer_back_from_three_nodes() {
     no_order_takes_an_answer_back(3);
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn no_order_of_outages_takes_an_answer_back_beside_a_witness() {
     no_order_takes_an_answer_back(2);
 }

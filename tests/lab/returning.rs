@@ -82,7 +82,7 @@ fn a_node_returns_when_the_other_one_and_the_witness_have_new_addresses() {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn so_it_does_beside_a_database() {
     let Some(lab) = Lab::start(Layout::Floating) else {
         return;
@@ -92,7 +92,7 @@ fn so_it_does_beside_a_database() {
 
 /// The files of a have no key of a present node, and those of b name an image that no host has.
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn a_node_returns_when_the_other_hosts_and_the_image_were_replaced() {
     let Some(mut lab) = start(3) else { return };
     keep_few_checkpoints(&lab);

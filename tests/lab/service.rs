@@ -162,7 +162,7 @@ impl Office {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn clients_and_clock_are_well_after_pauses_and_the_loss_of_all_power() {
     let Some(mut office) = Office::start() else { return };
     let boot = office.boot_id();
@@ -192,7 +192,7 @@ fn clients_and_clock_are_well_after_pauses_and_the_loss_of_all_power() {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn clients_and_clock_are_well_after_an_hour() {
     let Some(office) = Office::start() else { return };
     office.pause(Duration::from_secs(3600));
@@ -200,7 +200,7 @@ fn clients_and_clock_are_well_after_an_hour() {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn the_guest_is_started_checked_and_reset() {
     let Some(mut office) = Office::start() else { return };
     let status = office.wait_for_status("/ (ext4)");
@@ -267,7 +267,7 @@ fn the_guest_is_started_checked_and_reset() {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn a_replay_is_shown_with_the_time_that_is_left() {
     let Some(mut office) = Office::start() else { return };
     office.run("timeout 100 sh -c 'while :; do head -c 80M /dev/urandom >/dev/shm/x; done' >/dev/null 2>&1 &");
@@ -297,7 +297,7 @@ fn a_replay_is_shown_with_the_time_that_is_left() {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn one_command_adds_a_nic_also_for_a_host_that_is_off() {
     let Some(mut office) = Office::start() else { return };
     let [add] = steps("how-to/network", "Several NICs");
@@ -329,7 +329,7 @@ fn one_command_adds_a_nic_also_for_a_host_that_is_off() {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn one_file_comes_out_of_a_backup() {
     let Some(office) = Office::start() else { return };
     let [back_up] = steps("how-to/backups", "Back up");
@@ -346,7 +346,7 @@ fn one_file_comes_out_of_a_backup() {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn a_ups_shuts_the_hosts_down_and_the_guest_goes_on_with_the_power() {
     let Some(mut lab) = Lab::boot_with(Layout::Floating, PACKAGES) else {
         return;

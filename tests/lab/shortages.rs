@@ -214,7 +214,7 @@ fn commands_end_a_pause(nodes: usize) {
 
 /// A snapshot that was forced does not fit. Then one host alone runs out, a bit flips, and a host that is too small wants to join.
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn a_large_guest_harms_no_sound_host() {
     let Some(mut site) = Site::start(3) else { return };
     site.leave(&["c"], Resource::Memory, 250);
@@ -274,13 +274,13 @@ macro_rules! with_both_layouts {
     ($($test:ident),*) => {$(
         mod $test {
             #[test]
-            #[ignore = "make soak"]
+            #[ignore = "make test-all"]
             fn with_three_nodes() {
                 super::$test(3);
             }
 
             #[test]
-            #[ignore = "make soak"]
+            #[ignore = "make test-all"]
             fn with_a_witness() {
                 super::$test(2);
             }

@@ -54,7 +54,7 @@ fn protects(lab: &Lab, command: &str, hosts: usize) {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn the_advice_for_mistyped_addresses_leads_to_a_protected_machine() {
     let Some(lab) = prepare() else { return };
     ["b", "c"].iter().for_each(|host| trust_a(&lab, host));
@@ -72,7 +72,7 @@ fn the_advice_for_mistyped_addresses_leads_to_a_protected_machine() {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn one_command_installs_extends_and_restores() {
     let Some(mut lab) = prepare() else { return };
     lab.nodes = &["a", "b"];

@@ -148,7 +148,7 @@ fn a_closed_port_between_the_followers_is_named_and_the_leader_must_not_fail() {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn the_guest_outlasts_each_host_that_may_fail() {
     let mut random = StdRng::seed_from_u64(seed());
     let Some(mut lab) = start(random.random_range(2..=3)) else {

@@ -174,7 +174,7 @@ fn lose_all_and_restore(lab: &mut Lab) {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn an_administrators_year() {
     debian_on("pc-x86-64"); // while there is a way to Debian's packages
     let Some(mut lab) = Lab::boot_all(Layout::Floating) else {

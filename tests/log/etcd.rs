@@ -59,6 +59,7 @@ async fn lock_two_archives(members: &Members) -> [rusqlite::Connection; 2] {
 }
 
 #[tokio::test]
+#[ignore = "make test-all"]
 async fn conforms() {
     let Some(mut members) = Members::start(false).await else {
         return;
@@ -125,6 +126,7 @@ async fn only_the_stores_key_lets_a_client_in() {
 }
 
 #[tokio::test]
+#[ignore = "make test-all"]
 async fn etcd_stays_small_and_the_archives_have_the_whole_log() {
     let Some(members) = Members::start(false).await else {
         return;
@@ -190,6 +192,7 @@ async fn a_member_that_was_away_or_emptied_catches_up() {
 }
 
 #[tokio::test]
+#[ignore = "make test-all"]
 async fn after_a_year_etcd_is_compacted_and_members_catch_up() {
     let Some(mut members) = Members::start(true).await else {
         return;
@@ -257,7 +260,7 @@ async fn a_checkpoint_is_whole_only_on_most_archives() {
 }
 
 #[tokio::test]
-#[ignore = "writes a gigabyte three times: make soak"]
+#[ignore = "writes a gigabyte three times: make test-all"]
 async fn appends_wait_while_most_archives_fail_and_etcd_shrinks_afterwards() {
     let Some(members) = Members::start(false).await else {
         return;
@@ -330,7 +333,7 @@ async fn a_file_is_fetched_with_its_holes_and_a_fetch_resumes() {
 }
 
 #[tokio::test]
-#[ignore = "writes a gigabyte four times: make soak"]
+#[ignore = "writes a gigabyte four times: make test-all"]
 async fn an_emptied_member_fetches_a_gigabyte_and_resumes() {
     const BLOCKS: i64 = 1 << 18;
     let Some(mut members) = Members::start(false).await else {

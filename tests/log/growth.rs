@@ -23,7 +23,7 @@ async fn the_log_is_removed_first_and_the_rest_in_pages() {
 
 /// With 3.2 GB of contents one statement took 4 to 8 s, and the log's own removal came after it.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "fills a database for minutes: make soak"]
+#[ignore = "fills a database for minutes: make test-all"]
 async fn gigabytes_are_removed_in_short_pages() {
     removal(Size {
         blocks: 750_000,

@@ -4,6 +4,7 @@
 //! there and leaves others alone.
 // Helpers of tests: a broken assumption is a failed test.
 #![allow(clippy::unwrap_used)]
+#![allow(unreachable_pub)] // a test program has no interface
 
 mod ahead;
 mod checkpoints;

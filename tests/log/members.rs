@@ -148,6 +148,7 @@ async fn a_host_returns_with_an_unfinished_recovery_and_the_store_stays() {
 }
 
 #[tokio::test]
+#[ignore = "make test-all"]
 async fn an_image_from_the_time_before_the_others_joined_gives_way() {
     an_image_gives_way(false).await;
 }
@@ -412,7 +413,7 @@ async fn a_host_whose_disk_does_not_write_is_not_relied_on() {
 
 /// A member has to look during the election and then ask the former leader, which happens in a third of the rounds.
 #[tokio::test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 async fn no_member_reports_an_election_that_is_long_over() {
     let Some(members) = Members::start(false).await else {
         return;
@@ -465,6 +466,7 @@ fn compacted(members: &Members) -> f64 {
 }
 
 #[tokio::test]
+#[ignore = "make test-all"]
 async fn a_recovered_store_is_compacted_although_the_former_one_had_more_revisions() {
     let Some(mut members) = Members::start(false).await else {
         return;

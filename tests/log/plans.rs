@@ -19,6 +19,7 @@ const BUFFERS_MAX: u64 = 100;
 const BUFFERS_PER_ROW_MAX: u64 = 8;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all"]
 async fn no_statement_depends_on_the_estimates() {
     let mut settings = settings();
     settings.push("shared_preload_libraries = 'pg_stat_statements'".to_owned());

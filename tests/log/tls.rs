@@ -16,6 +16,7 @@ fn encrypted() -> Option<Postgres> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-all"]
 async fn conforms_over_tls() {
     let Some(postgres) = encrypted() else { return };
     let url = format!("{}&sslmode=verify-full", postgres.tls_url("127.0.0.1"));

@@ -163,7 +163,7 @@ fn machines_of_9885944_are_converted_in_postgres() {
 }
 
 #[test]
-#[ignore = "builds the release: make soak"]
+#[ignore = "builds the release: make test-all"]
 fn the_old_program_executes_the_end_of_the_log() {
     let program = built_with("tests/released/program", &[OLD, "debug"]);
     let line = format!("db migrate --others-later --old-program {}", program.display());

@@ -1,6 +1,7 @@
 //! Time travel: a recorded conversation is rebuilt from its database at several moments, and is there what it was.
 
 #![allow(clippy::unwrap_used)] // also in the helpers of tests: a broken assumption is a failed test
+#![allow(unreachable_pub)] // a test program has no interface
 
 mod debugger;
 mod errors;

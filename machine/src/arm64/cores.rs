@@ -13,14 +13,14 @@ use crate::{AgreedTime, CpuCount, Cpus};
 use serde::{Deserialize, Serialize};
 
 /// A read-only page after the regions of the interrupt controller. Its first word says how many processors the guest shall use.
-pub const WANTED: Region = Region {
+pub(crate) const WANTED: Region = Region {
     base: 0x090f_0000,
     bytes: 0x1000,
 };
 
 /// The state of all processors besides their registers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Cores {
+pub(crate) struct Cores {
     /// By number. `off` says here that this processor is off; the machine is off when all are.
     pub(crate) each: Vec<CoreSystem>,
     routing: Routing,
@@ -31,7 +31,7 @@ pub struct Cores {
 
 impl Cores {
     /// After power on at `start`.
-    pub fn new(cpus: Cpus, start: AgreedTime) -> Self {
+    pub(crate) fn new(cpus: Cpus, start: AgreedTime) -> Self {
         let mut cores = Cores {
             each: vec![CoreSystem::new(start); cpus.max.into()],
             routing: Routing::new(cpus.max.into()),
@@ -43,7 +43,7 @@ impl Cores {
     }
 
     /// The board's reset line: only the first processor is on.
-    pub fn reset(&mut self) {
+    pub(crate) fn reset(&mut self) {
         for (number, core) in self.each.iter_mut().enumerate() {
             core.reset();
             core.off = number != 0;
@@ -53,22 +53,22 @@ impl Cores {
     }
 
     /// What surrounds the processor whose turn it is.
-    pub fn current(&self) -> &CoreSystem {
+    pub(crate) fn current(&self) -> &CoreSystem {
         &self.each[self.schedule.turn()]
     }
 
     /// The same.
-    pub fn current_mut(&mut self) -> &mut CoreSystem {
+    pub(crate) fn current_mut(&mut self) -> &mut CoreSystem {
         &mut self.each[self.schedule.turn()]
     }
 
     /// What surrounds each processor.
-    pub fn all(&self) -> impl Iterator<Item = &CoreSystem> {
+    pub(crate) fn all(&self) -> impl Iterator<Item = &CoreSystem> {
         self.each.iter()
     }
 
     /// Changes what surrounds each processor.
-    pub fn change(&mut self, change: impl Fn(&mut CoreSystem)) {
+    pub(crate) fn change(&mut self, change: impl Fn(&mut CoreSystem)) {
         for core in &mut self.each {
             change(core);
             core.sleeping &= !core.gic.irq_asserted();
@@ -76,14 +76,14 @@ impl Cores {
     }
 
     /// The processors that are on and do not wait for an interrupt.
-    pub fn awake(&self) -> Set {
+    pub(crate) fn awake(&self) -> Set {
         let each = self.all().enumerate();
         each.map(|(number, core)| Set::from(!core.off && !core.sleeping) << number)
             .sum()
     }
 
     /// How many processors there are.
-    pub fn count(&self) -> CpuCount {
+    pub(crate) fn count(&self) -> CpuCount {
         CpuCount {
             on: self.all().filter(|core| !core.off).count() as u8,
             wanted: self.wanted,
@@ -92,7 +92,7 @@ impl Cores {
     }
 
     /// Asks the guest to use so many processors; false: there cannot be that many.
-    pub fn want(&mut self, count: u8) -> bool {
+    pub(crate) fn want(&mut self, count: u8) -> bool {
         let is_possible = (1..=self.each.len()).contains(&count.into());
         if is_possible {
             self.wanted = count;
@@ -101,13 +101,13 @@ impl Cores {
     }
 
     /// Switches all processors off.
-    pub fn stop(&mut self) {
+    pub(crate) fn stop(&mut self) {
         self.change(|core| core.off = true);
         self.schedule.ran_alone(0, 0, true);
     }
 
     /// The processor whose turn it is accesses one of [`REGIONS`], or [`WANTED`]. Returns what is read, or written.
-    pub fn access(&mut self, region: usize, operation: Operation, offset: u32, size: u8) -> u32 {
+    pub(crate) fn access(&mut self, region: usize, operation: Operation, offset: u32, size: u8) -> u32 {
         if region == REGIONS.len() {
             return match operation {
                 Operation::Read if offset == 0 => self.wanted.into(),
@@ -183,7 +183,7 @@ impl Cores {
     }
 
     /// Replaces `self` by the saved state, restored at `now`. An error describes the invalid part.
-    pub fn restore(&mut self, saved: Cores, now: AgreedTime) -> Result<(), &'static str> {
+    pub(crate) fn restore(&mut self, saved: Cores, now: AgreedTime) -> Result<(), &'static str> {
         let count = self.each.len();
         if saved.each.len() != count || !self.want(saved.wanted) {
             return Err("the number of vCPUs differs");

@@ -7,8 +7,8 @@
 
 pub(crate) mod cores;
 pub mod gic;
-pub mod psci;
-pub mod timers;
+pub(crate) mod psci;
+pub(crate) mod timers;
 
 use crate::AgreedTime;
 use crate::boot::Loaded;
@@ -20,11 +20,11 @@ use serde::{Deserialize, Serialize};
 use timers::Timers;
 
 /// Where the distributor's registers are.
-pub const GICD_BASE: u64 = 0x0800_0000;
+pub(crate) const GICD_BASE: u64 = 0x0800_0000;
 /// Where the CPU interface's registers are.
-pub const GICC_BASE: u64 = 0x0801_0000;
+pub(crate) const GICC_BASE: u64 = 0x0801_0000;
 /// Both, as regions on the bus: those of the core come after the devices'.
-pub const REGIONS: [Region; 2] = [
+pub(crate) const REGIONS: [Region; 2] = [
     Region {
         base: GICD_BASE,
         bytes: gic::BLOCK_BYTES as u64,
@@ -35,9 +35,9 @@ pub const REGIONS: [Region; 2] = [
     },
 ];
 /// The virtual timer's interrupt.
-pub const VIRTUAL_TIMER_PPI: u32 = 27;
+pub(crate) const VIRTUAL_TIMER_PPI: u32 = 27;
 /// The EL1 physical timer's interrupt.
-pub const PHYSICAL_TIMER_PPI: u32 = 30;
+pub(crate) const PHYSICAL_TIMER_PPI: u32 = 30;
 
 /// Does the work of the boot loader, and the CPU's first step: writes `loaded` to memory, and sets the registers as Linux'
 /// boot protocol requires. All other memory stays unchanged.
@@ -97,7 +97,7 @@ impl CoreSystem {
     }
 
     /// Lets the timers run until `now`.
-    pub fn run_timers(&mut self, now: AgreedTime) {
+    pub(crate) fn run_timers(&mut self, now: AgreedTime) {
         self.gic
             .set_ppi(VIRTUAL_TIMER_PPI, self.timers.level(TimerName::Virtual, now));
         self.gic
@@ -127,18 +127,18 @@ impl CoreSystem {
     }
 
     /// Guest reads a timer's register.
-    pub fn read_timer(&self, register: TimerRegister, now: AgreedTime) -> u64 {
+    pub(crate) fn read_timer(&self, register: TimerRegister, now: AgreedTime) -> u64 {
         self.timers.read(register, now)
     }
 
     /// Guest writes a timer's register.
-    pub fn write_timer(&mut self, register: TimerRegister, value: u64, now: AgreedTime) {
+    pub(crate) fn write_timer(&mut self, register: TimerRegister, value: u64, now: AgreedTime) {
         self.timers.write(register, value, now);
         self.run_timers(now);
     }
 
     /// The guest called the firmware.
-    pub fn firmware_call(&mut self, cpu: &mut CortexA53) {
+    pub(crate) fn firmware_call(&mut self, cpu: &mut CortexA53) {
         match psci::call(cpu.general(0), cpu.general(1)) {
             Answer::Value(value) => cpu.set_general(0, value as u64),
             Answer::Wait => {

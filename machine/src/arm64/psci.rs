@@ -3,7 +3,7 @@
 
 /// What a call does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Answer {
+pub(crate) enum Answer {
     /// X0 gets this value, and the guest goes on.
     Value(i64),
     /// The same, once an interrupt is pending.
@@ -44,7 +44,7 @@ const PSCI_FEATURES: u32 = 0x8400_000a;
 const AFFINITY: u64 = 0xff_00ff_ffff;
 
 /// Answers the call with function `x0` and arguments `x1` and on.
-pub fn call(x0: u64, x1: u64) -> Answer {
+pub(crate) fn call(x0: u64, x1: u64) -> Answer {
     let function = x0 as u32;
     let has_both_forms = [CPU_SUSPEND, CPU_ON, AFFINITY_INFO].contains(&(function & !SMC64));
     match if has_both_forms { function & !SMC64 } else { function } {

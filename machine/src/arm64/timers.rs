@@ -9,7 +9,7 @@ use crate::time::TIME_MAX;
 use serde::{Deserialize, Serialize};
 
 /// Nanoseconds a count takes: CNTFRQ_EL0 is 62.5 MHz.
-pub const COUNT_NS: u64 = 16;
+pub(crate) const COUNT_NS: u64 = 16;
 
 const CTL_ENABLE: u64 = 1 << 0;
 const CTL_IMASK: u64 = 1 << 1;

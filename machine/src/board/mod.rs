@@ -47,7 +47,7 @@ use slots::build_virtio;
 pub(crate) use slots::{Occupant, functions};
 
 /// Every board.
-pub const BOARDS: [&Board; 3] = [&mps2_an385::BOARD, &virt_arm64::BOARD, &pc_x86_64::BOARD];
+pub(crate) const BOARDS: [&Board; 3] = [&mps2_an385::BOARD, &virt_arm64::BOARD, &pc_x86_64::BOARD];
 
 /// A board.
 #[derive(Debug)]
@@ -102,7 +102,7 @@ pub enum PortTarget {
 
 impl Ports {
     /// Whether an access of `size` bytes to `port` is one to these.
-    pub fn contain(&self, port: u16, size: u8) -> bool {
+    pub(crate) fn contain(&self, port: u16, size: u8) -> bool {
         let Some(offset) = port.checked_sub(self.first) else {
             return false;
         };
@@ -251,7 +251,7 @@ impl Board {
     }
 
     /// Its memory with RAM of `bytes`, or (0) of the default size; `None` if the board does not take that.
-    pub fn memory_with(&self, bytes: u64) -> Option<Vec<MemoryBlock>> {
+    pub(crate) fn memory_with(&self, bytes: u64) -> Option<Vec<MemoryBlock>> {
         let mut memory = self.memory.to_vec();
         if bytes != 0 {
             if !self.ram_bytes.contains(&bytes) || !bytes.is_multiple_of(RAM_STEP_BYTES) {
@@ -272,7 +272,7 @@ impl Board {
     }
 
     /// Its memory for `definition`; `None` if the board does not take that much RAM.
-    pub fn memory_for(&self, definition: &Definition) -> Option<Vec<MemoryBlock>> {
+    pub(crate) fn memory_for(&self, definition: &Definition) -> Option<Vec<MemoryBlock>> {
         let mut memory = self.memory_with(definition.ram_bytes)?;
         if let (Architecture::X86_64, Some(firmware)) = (self.architecture, definition.boot.firmware()) {
             memory[0] = boot::bios::rom(firmware.len(), memory[0].bytes);
@@ -312,7 +312,7 @@ impl Board {
     }
 
     /// The devices of a machine with these options.
-    pub fn placements(&self, options: BoardOptions) -> impl Iterator<Item = &'static Placement> + use<> {
+    pub(crate) fn placements(&self, options: BoardOptions) -> impl Iterator<Item = &'static Placement> + use<> {
         let transport = options.virtio.or(self.transports.first().copied());
         let is_there = move |placement: &&Placement| match placement.kind {
             Kind::PciHost | Kind::PciEcam | Kind::VirtioPci { .. } => transport == Some(Transport::Pci),
@@ -458,12 +458,12 @@ impl Kind {
     }
 
     /// Whether it is flash, where firmware keeps its variables.
-    pub fn is_flash(self) -> bool {
+    pub(crate) fn is_flash(self) -> bool {
         matches!(self, Kind::Flash | Kind::FirmwareFlash)
     }
 
     /// Whether it is the bridge to a PCI bus.
-    pub fn is_pci_bridge(self) -> bool {
+    pub(crate) fn is_pci_bridge(self) -> bool {
         matches!(self, Kind::PciHost | Kind::PciEcam)
     }
 

@@ -7,7 +7,7 @@ use crate::devices::lan9118::Lan9118;
 use crate::devices::uart::Uart;
 
 /// The table.
-pub const BOARD: Board = Board {
+pub(super) const BOARD: Board = Board {
     name: "mps2-an385",
     version: crate::HardwareVersion::V1,
     architecture: Architecture::CortexM0,

@@ -56,7 +56,7 @@ const PORTS: [Ports; 6] = [
 ];
 
 /// The table.
-pub const BOARD: Board = Board {
+pub(super) const BOARD: Board = Board {
     version: HardwareVersion::V2,
     ram_bytes: *FIRST.ram_bytes.start()..=Pc::RAM_BYTES_MAX,
     devices: &joined::<_, { FIRST.devices.len() + DEVICES.len() }>(FIRST.devices, &DEVICES),

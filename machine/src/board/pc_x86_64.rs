@@ -16,14 +16,14 @@ use crate::devices::pit::{PORT_61, Pit};
 use crate::x86;
 
 /// Longest firmware: OVMF_CODE_4M.fd.
-pub const ROM_BYTES: u64 = 3568 << 10;
+pub(super) const ROM_BYTES: u64 = 3568 << 10;
 /// RAM, if the definition says nothing.
 const RAM_BYTES: u64 = 512 << 20;
 /// Where firmware for UEFI expects the power management, wherever it puts it.
 const POWER_PORTS_UEFI: u16 = 0xb000;
 
 /// The table.
-pub const BOARD: Board = Board {
+pub(super) const BOARD: Board = Board {
     name: "pc-x86-64",
     version: crate::HardwareVersion::V1,
     architecture: Architecture::X86_64,
@@ -98,7 +98,7 @@ pub const BOARD: Board = Board {
 };
 
 /// The RAM of a machine on this board, which takes `definition`.
-pub fn ram(definition: &Definition) -> Vec<MemoryBlock> {
+pub(super) fn ram(definition: &Definition) -> Vec<MemoryBlock> {
     let memory = BOARD.with(definition.options).memory_with(definition.ram_bytes);
     let memory = memory.expect("the board takes the definition").into_iter();
     memory.filter(|block| block.writable).collect()

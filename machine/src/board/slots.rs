@@ -124,7 +124,7 @@ impl Board {
 
 impl Kind {
     /// Whether it is a virtio slot, behind whichever transport.
-    pub fn is_virtio(self) -> bool {
+    pub(crate) fn is_virtio(self) -> bool {
         self.slot().is_some()
     }
 

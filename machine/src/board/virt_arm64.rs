@@ -20,7 +20,7 @@ use crate::devices::virtio::Mmio;
 use crate::devices::virtio::empty::Empty;
 
 /// First address of RAM.
-pub const RAM_BASE: u64 = 0x4000_0000;
+pub(crate) const RAM_BASE: u64 = 0x4000_0000;
 /// Where the firmware's variables are.
 const VARIABLES_BASE: u64 = 0x0400_0000;
 /// Where the virtio slots are.
@@ -29,7 +29,7 @@ const SLOTS_BASE: u64 = 0x0a00_0000;
 const SLOTS_LINE: u8 = 16;
 
 /// The table.
-pub const BOARD: Board = Board {
+pub(super) const BOARD: Board = Board {
     name: "virt-arm64",
     version: crate::HardwareVersion::V1,
     architecture: Architecture::CortexA53,

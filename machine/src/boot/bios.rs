@@ -34,7 +34,7 @@ pub enum BiosError {
 }
 
 /// The ROM for a firmware of this length; one that is refused gets the longest, which the refusal names.
-pub fn rom(length: usize, bytes_max: u64) -> MemoryBlock {
+pub(crate) fn rom(length: usize, bytes_max: u64) -> MemoryBlock {
     let is_rom = length > 0 && length.is_multiple_of(STEP_BYTES);
     let bytes = if is_rom {
         bytes_max.min(length as u64)
@@ -49,7 +49,7 @@ pub fn rom(length: usize, bytes_max: u64) -> MemoryBlock {
 }
 
 /// Where a firmware of this length has its variables, if it is for UEFI. One that fills a power of two by itself keeps them in RAM.
-pub fn variables(length: usize, bytes_max: u64) -> Option<Region> {
+pub(crate) fn variables(length: usize, bytes_max: u64) -> Option<Region> {
     let length = Some(length as u64).filter(|length| length.is_multiple_of(STEP_BYTES as u64))?;
     let all = length.next_power_of_two();
     let bytes = all - length;

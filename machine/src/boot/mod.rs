@@ -4,15 +4,18 @@
 //!
 //! Nothing here writes to memory. Each function returns the bytes and their addresses; the machine writes them.
 
-pub mod acpi;
-pub mod bios;
+pub(crate) mod acpi;
+pub(crate) mod bios;
 pub mod device_tree;
-pub mod elf;
+pub(crate) mod elf;
 pub mod image;
 pub mod linux;
 pub(crate) mod smbios;
 
-pub use bios::{BiosError, bios};
-pub use elf::{FirmwareError, Segment, segments};
+pub(crate) use bios::BiosError;
+pub use bios::bios;
+pub(crate) use elf::FirmwareError;
+pub use elf::{Segment, segments};
 pub use image::ImageError;
-pub use linux::{LinuxBoot, LinuxError, Loaded};
+pub(crate) use linux::LinuxError;
+pub use linux::{LinuxBoot, Loaded};

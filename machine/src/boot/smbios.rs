@@ -28,7 +28,7 @@ const NO_ERRORS_HANDLE: &[u8] = &[0xfe, 0xff];
 type Identity<'a> = ([u8; 16], &'a [Option<String>; 6]);
 
 /// `items` with the tables of this hardware `version`.
-pub fn with_tables(
+pub(crate) fn with_tables(
     version: HardwareVersion,
     items: Items,
     identity: Identity<'_>,

@@ -48,12 +48,12 @@ impl CoreSystem {
     }
 
     /// PRIMASK, as the CPU has it.
-    pub fn primask(cpu: &dyn MProfile) -> bool {
+    pub(crate) fn primask(cpu: &dyn MProfile) -> bool {
         cpu.register(Register::Primask) & 1 != 0
     }
 
     /// A supervisor call; where its priority does not allow it, a HardFault (B1.5.9).
-    pub fn supervisor_call(&mut self, cpu: &mut dyn MProfile) {
+    pub(crate) fn supervisor_call(&mut self, cpu: &mut dyn MProfile) {
         if self.nvic.allows(SVCALL, Self::primask(cpu)) {
             self.enter(cpu, SVCALL);
         } else {

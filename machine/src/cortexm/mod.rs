@@ -6,10 +6,10 @@
 //! is the guest's interface to it. Reference: ARM DDI 0419 (ARMv6-M Architecture Reference Manual), with section numbers in
 //! the comments. Where the manual leaves freedom, we do the same as a Cortex-M0 (DDI 0432).
 
-pub mod exceptions;
-pub mod nvic;
-pub mod scs;
-pub mod systick;
+pub(crate) mod exceptions;
+pub(crate) mod nvic;
+pub(crate) mod scs;
+pub(crate) mod systick;
 
 use nvic::Nvic;
 use serde::{Deserialize, Serialize};

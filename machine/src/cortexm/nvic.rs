@@ -10,20 +10,20 @@
 use serde::{Deserialize, Serialize};
 
 /// An exception number: what IPSR holds.
-pub type Exception = u8;
+pub(crate) type Exception = u8;
 
 /// A fault, or anything that cannot be handled where it happens.
-pub const HARD_FAULT: Exception = 3;
+pub(crate) const HARD_FAULT: Exception = 3;
 /// Supervisor call.
-pub const SVCALL: Exception = 11;
+pub(crate) const SVCALL: Exception = 11;
 /// The software interrupt operating systems switch tasks with.
-pub const PENDSV: Exception = 14;
+pub(crate) const PENDSV: Exception = 14;
 /// The system timer.
-pub const SYSTICK: Exception = 15;
+pub(crate) const SYSTICK: Exception = 15;
 /// Exception number of interrupt line 0.
-pub const FIRST_IRQ: Exception = 16;
+pub(crate) const FIRST_IRQ: Exception = 16;
 /// Interrupt lines of a Cortex-M0.
-pub const IRQ_LINES: usize = 32;
+pub(crate) const IRQ_LINES: usize = 32;
 
 const EXCEPTIONS: usize = FIRST_IRQ as usize + IRQ_LINES;
 /// A Cortex-M0 implements the two highest bits of each priority.
@@ -72,19 +72,19 @@ impl Nvic {
     }
 
     /// The devices drive the lines to `levels`. A line that rises becomes pending, and stays so when it falls again.
-    pub fn set_levels(&mut self, levels: u32) {
+    pub(crate) fn set_levels(&mut self, levels: u32) {
         let rising = levels & !self.levels;
         self.levels = levels;
         self.pending |= u64::from(rising) << FIRST_IRQ;
     }
 
     /// Makes an exception pending.
-    pub fn pend(&mut self, exception: Exception) {
+    pub(crate) fn pend(&mut self, exception: Exception) {
         self.pending |= bit(exception);
     }
 
     /// Clears an exception's pending state.
-    pub fn unpend(&mut self, exception: Exception) {
+    pub(crate) fn unpend(&mut self, exception: Exception) {
         self.pending &= !bit(exception);
     }
 
@@ -94,37 +94,37 @@ impl Nvic {
     }
 
     /// The exception whose handler runs, 0 in thread mode.
-    pub fn executing(&self) -> Exception {
+    pub(crate) fn executing(&self) -> Exception {
         self.executing
     }
 
     /// Interrupt lines that are enabled, one bit each.
-    pub fn enabled_lines(&self) -> u32 {
+    pub(crate) fn enabled_lines(&self) -> u32 {
         (self.enabled >> FIRST_IRQ) as u32
     }
 
     /// Enables lines.
-    pub fn enable_lines(&mut self, lines: u32) {
+    pub(crate) fn enable_lines(&mut self, lines: u32) {
         self.enabled |= u64::from(lines) << FIRST_IRQ;
     }
 
     /// Disables lines.
-    pub fn disable_lines(&mut self, lines: u32) {
+    pub(crate) fn disable_lines(&mut self, lines: u32) {
         self.enabled &= !(u64::from(lines) << FIRST_IRQ);
     }
 
     /// Interrupt lines that are pending, one bit each.
-    pub fn pending_lines(&self) -> u32 {
+    pub(crate) fn pending_lines(&self) -> u32 {
         (self.pending >> FIRST_IRQ) as u32
     }
 
     /// Makes lines pending by software.
-    pub fn pend_lines(&mut self, lines: u32) {
+    pub(crate) fn pend_lines(&mut self, lines: u32) {
         self.pending |= u64::from(lines) << FIRST_IRQ;
     }
 
     /// Clears lines' pending state, except where a line is high and its handler does not run (B3.4.1).
-    pub fn unpend_lines(&mut self, lines: u32) {
+    pub(crate) fn unpend_lines(&mut self, lines: u32) {
         let held = self.levels & !((self.active >> FIRST_IRQ) as u32);
         self.pending &= !(u64::from(lines & !held) << FIRST_IRQ);
     }
@@ -138,7 +138,7 @@ impl Nvic {
     }
 
     /// Sets it; unimplemented bits read as zero.
-    pub fn set_priority(&mut self, exception: Exception, priority: u8) {
+    pub(crate) fn set_priority(&mut self, exception: Exception, priority: u8) {
         let place = match exception.checked_sub(FIRST_IRQ) {
             Some(line) => &mut self.line_priorities[usize::from(line)],
             None => &mut self.system_priorities[usize::from(exception)],
@@ -147,30 +147,30 @@ impl Nvic {
     }
 
     /// The most urgent pending and enabled exception, whether or not it may be taken.
-    pub fn most_urgent(&self) -> Option<Exception> {
+    pub(crate) fn most_urgent(&self) -> Option<Exception> {
         self.most_urgent_of(self.pending & self.enabled)
     }
 
     /// The priority the CPU executes at, before PRIMASK: that of the most urgent active exception.
-    pub fn execution_priority(&self) -> i16 {
+    pub(crate) fn execution_priority(&self) -> i16 {
         self.most_urgent_of(self.active)
             .map_or(THREAD_PRIORITY, |exception| self.effective_priority(exception))
     }
 
     /// The exception that preempts what runs now, if PRIMASK allows it: also what ends a wait for an interrupt, which
     /// PRIMASK does not hold back (B1.5.17).
-    pub fn preempting(&self) -> Option<Exception> {
+    pub(crate) fn preempting(&self) -> Option<Exception> {
         let exception = self.most_urgent()?;
         (self.effective_priority(exception) < self.execution_priority()).then_some(exception)
     }
 
     /// Priority of [`Nvic::preempting`], which is one the guest set: exceptions above all others do not wait.
-    pub fn preempting_priority(&self) -> Option<u8> {
+    pub(crate) fn preempting_priority(&self) -> Option<u8> {
         self.preempting().map(|exception| self.priority(exception))
     }
 
     /// The exception to take now.
-    pub fn takeable(&self, primask: bool) -> Option<Exception> {
+    pub(crate) fn takeable(&self, primask: bool) -> Option<Exception> {
         self.preempting()
             .filter(|&exception| !primask || self.effective_priority(exception) < 0)
     }
@@ -207,7 +207,7 @@ impl Nvic {
     }
 
     /// Is `exception` active?
-    pub fn is_active(&self, exception: Exception) -> bool {
+    pub(crate) fn is_active(&self, exception: Exception) -> bool {
         self.active & bit(exception) != 0
     }
 

@@ -10,7 +10,7 @@ use crate::AgreedTime;
 use crate::cpu::Region;
 
 /// Where it is on the bus.
-pub const REGIONS: [Region; 1] = [Region {
+pub(crate) const REGIONS: [Region; 1] = [Region {
     base: 0xe000_e000,
     bytes: 0x1000,
 }];
@@ -51,7 +51,7 @@ const SCR_WRITABLE: u32 = 0b1_0110;
 const SHCSR_SVCALLPENDED: u32 = 1 << 15;
 
 /// SCR: when the last handler returns to thread mode, wait for an interrupt.
-pub const SCR_SLEEPONEXIT: u32 = 1 << 1;
+pub(crate) const SCR_SLEEPONEXIT: u32 = 1 << 1;
 
 impl CoreSystem {
     /// Guest reads `size` bytes at `offset`.
@@ -88,7 +88,7 @@ impl CoreSystem {
     }
 
     /// Lets SysTick run until `now`.
-    pub fn run_systick(&mut self, now: AgreedTime) {
+    pub(crate) fn run_systick(&mut self, now: AgreedTime) {
         if self.systick.advance(now) {
             self.nvic.pend(SYSTICK);
         }

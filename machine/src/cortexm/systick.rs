@@ -7,11 +7,11 @@ use crate::AgreedTime;
 use serde::{Deserialize, Serialize};
 
 /// Nanoseconds of a processor clock cycle: an MPS2 board runs at 25 MHz.
-pub const CORE_CYCLE_NS: u64 = 40;
+pub(crate) const CORE_CYCLE_NS: u64 = 40;
 /// Nanoseconds of a cycle of the external reference clock: 1 MHz, as QEMU gives this board.
-pub const REFERENCE_CYCLE_NS: u64 = 1000;
+pub(crate) const REFERENCE_CYCLE_NS: u64 = 1000;
 /// CALIB: 10 ms of the reference clock, exact, and the reference exists.
-pub const CALIBRATION: u32 = 9_999;
+pub(crate) const CALIBRATION: u32 = 9_999;
 
 const ENABLE: u32 = 1 << 0;
 const TICKINT: u32 = 1 << 1;
@@ -81,7 +81,7 @@ impl SysTick {
     }
 
     /// Reads CSR. Clears COUNTFLAG. Call [`SysTick::advance`] before this and the following ones.
-    pub fn read_control(&mut self) -> u32 {
+    pub(crate) fn read_control(&mut self) -> u32 {
         let counted = if std::mem::take(&mut self.counted) {
             COUNTFLAG
         } else {
@@ -91,7 +91,7 @@ impl SysTick {
     }
 
     /// Writes CSR.
-    pub fn write_control(&mut self, value: u32, now: AgreedTime) {
+    pub(crate) fn write_control(&mut self, value: u32, now: AgreedTime) {
         let value_then = self.value(now);
         self.control = value & (ENABLE | TICKINT | CLKSOURCE);
         self.count = Count::Still(value_then);
@@ -106,7 +106,7 @@ impl SysTick {
     }
 
     /// Writes RVR: taken up when the counter next reaches zero.
-    pub fn write_load(&mut self, value: u32, now: AgreedTime) {
+    pub(crate) fn write_load(&mut self, value: u32, now: AgreedTime) {
         self.load = value & COUNTER_MASK;
         if self.control & ENABLE != 0 && self.count == Count::Still(0) {
             self.start(0, now);
@@ -126,7 +126,7 @@ impl SysTick {
     }
 
     /// Writes CVR: any value clears it, and COUNTFLAG.
-    pub fn clear_value(&mut self, now: AgreedTime) {
+    pub(crate) fn clear_value(&mut self, now: AgreedTime) {
         self.counted = false;
         self.count = Count::Still(0);
         if self.control & ENABLE != 0 {

@@ -32,7 +32,7 @@ fn bytes_min(guest: &[MemoryBlock]) -> u64 {
 }
 
 /// What a host must be able to give: the guest's memory, and for each processor the least buffer and the engine's tables of blocks.
-pub fn host_bytes_min(guest: &[MemoryBlock], processors: u8) -> u64 {
+pub(crate) fn host_bytes_min(guest: &[MemoryBlock], processors: u8) -> u64 {
     guest.iter().map(|block| block.bytes).sum::<u64>() + u64::from(processors) * (bytes_min(guest) + BYTES_MIN)
 }
 

@@ -200,7 +200,7 @@ impl CortexA53 {
     }
 
     /// Writes it.
-    pub fn set_general(&mut self, number: u8, value: u64) {
+    pub(crate) fn set_general(&mut self, number: u8, value: u64) {
         self.engine.set_register(general(number), value);
     }
 
@@ -210,17 +210,17 @@ impl CortexA53 {
     }
 
     /// Writes it.
-    pub fn set_program_counter(&mut self, value: u64) {
+    pub(crate) fn set_program_counter(&mut self, value: u64) {
         self.engine.set_register(c_int::from(Id::PC), value);
     }
 
     /// Whether it runs a program (EL0), not the kernel.
-    pub fn is_in_user_mode(&self) -> bool {
+    pub(crate) fn is_in_user_mode(&self) -> bool {
         self.engine.register(c_int::from(Id::PSTATE)) & PSTATE_MODE == EL0T
     }
 
     /// `NAMED`, general registers, vectors, `SYSTEM`, in this order.
-    pub fn save_registers(&self) -> Vec<u64> {
+    pub(crate) fn save_registers(&self) -> Vec<u64> {
         let named = NAMED.map(|(_, id)| self.engine.register(c_int::from(id)));
         let general = (0..GENERAL as u8).map(|number| self.general(number));
         let vectors = (0..VECTORS).flat_map(|number| self.engine.vector(vector(number)));
@@ -251,7 +251,7 @@ impl CortexA53 {
     }
 
     /// Writes back what [`CortexA53::save_registers`] gave.
-    pub fn restore_registers(&mut self, values: &[u64]) -> Result<(), String> {
+    pub(crate) fn restore_registers(&mut self, values: &[u64]) -> Result<(), String> {
         if values.len() != NAMED.len() + GENERAL + 2 * VECTORS + SYSTEM.len() {
             return Err(format!("{} registers of a Cortex-A53", values.len()));
         }

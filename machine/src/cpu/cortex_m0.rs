@@ -79,7 +79,7 @@ impl CortexM0 {
     }
 
     /// The registers of [`SAVED_REGISTERS`].
-    pub fn save_registers(&self) -> Vec<u64> {
+    pub(crate) fn save_registers(&self) -> Vec<u64> {
         SAVED_REGISTERS
             .map(|register| u64::from(self.register(register)))
             .to_vec()
@@ -105,7 +105,7 @@ impl CortexM0 {
     }
 
     /// Writes back what [`CortexM0::save_registers`] gave.
-    pub fn restore_registers(&mut self, values: &[u64]) -> Result<(), String> {
+    pub(crate) fn restore_registers(&mut self, values: &[u64]) -> Result<(), String> {
         if values.len() != SAVED_REGISTERS.len() {
             return Err(format!("{} registers of a Cortex-M0", values.len()));
         }

@@ -123,7 +123,7 @@ impl Engine {
     ///
     /// # Errors
     /// It can never have held that.
-    pub fn load_known_code(&mut self) -> Result<(), String> {
+    pub(crate) fn load_known_code(&mut self) -> Result<(), String> {
         let blocks = self.handle.blocks();
         let base = KNOWN_CODE_BASE + u64::from(self.number) * super::KNOWN_CODE_STRIDE;
         let Some((block, ram)) = blocks.iter().find(|(block, _)| block.base == base) else {
@@ -182,7 +182,7 @@ impl Engine {
     }
 
     /// The pages of memory block `block` that hold something: their numbers and contents, ascending.
-    pub fn nonzero_pages(&self, block: usize) -> impl Iterator<Item = (usize, &[u8])> {
+    pub(crate) fn nonzero_pages(&self, block: usize) -> impl Iterator<Item = (usize, &[u8])> {
         self.handle.blocks()[block].1.nonzero_pages()
     }
 
@@ -246,7 +246,7 @@ impl Engine {
     }
 
     /// As of their last update.
-    pub fn trees(&self) -> &[(usize, Tree)] {
+    pub(crate) fn trees(&self) -> &[(usize, Tree)] {
         &self.trees
     }
 
@@ -269,7 +269,7 @@ impl Engine {
     }
 
     /// Forgets all translated code. Must never be seen in a digest; tests use it.
-    pub fn flush_translations(&mut self) {
+    pub(crate) fn flush_translations(&mut self) {
         self.handle.control(ControlType::TB_FLUSH);
     }
 
@@ -280,7 +280,7 @@ impl Engine {
     }
 
     /// Whether further blocks become portable code `only`, as on an arm64 host. No digest may show that, either.
-    pub fn set_portable(&mut self, only: bool) {
+    pub(crate) fn set_portable(&mut self, only: bool) {
         // SAFETY: the engine is open, and has its CPU.
         unsafe { sys::uc_portable(self.handle.pointer(), only) };
     }
@@ -310,7 +310,7 @@ impl Engine {
     }
 
     /// Forgets cached address translations, as a restored CPU has none.
-    pub fn flush_tlb(&mut self) {
+    pub(crate) fn flush_tlb(&mut self) {
         self.handle.control(ControlType::TLB_FLUSH);
     }
 

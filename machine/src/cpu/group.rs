@@ -15,7 +15,7 @@ use std::cmp::Reverse;
 use unicorn_engine_sys as sys;
 
 /// The processors. Each begins with the engine of its own number.
-pub struct Group {
+pub(crate) struct Group {
     vcpus: Vec<Option<Vcpu>>,
     /// How many of them are lent.
     lent: usize,
@@ -23,7 +23,7 @@ pub struct Group {
 
 /// How a run ended.
 #[derive(Debug, Clone, Copy)]
-pub struct Ran {
+pub(crate) struct Ran {
     /// Why.
     pub stop: Stop,
     /// The position reached.
@@ -37,7 +37,7 @@ pub struct Ran {
 }
 
 /// A processor that is ready for a parallel run, on any thread.
-pub struct Lent {
+pub(crate) struct Lent {
     number: usize,
     cpu: Vcpu,
 }
@@ -46,7 +46,7 @@ const AWAY: &str = "processors are lent only for a parallel run";
 
 impl Group {
     /// The group of these processors, eight at most, which were made together.
-    pub fn new(vcpus: impl Iterator<Item = Vcpu>) -> Self {
+    pub(crate) fn new(vcpus: impl Iterator<Item = Vcpu>) -> Self {
         let vcpus: Vec<_> = vcpus.collect();
         let engines: Vec<_> = vcpus.iter().map(|cpu| cpu.engine().handle.pointer()).collect();
         let mut blocks = vcpus[0].engine().handle.blocks().iter();
@@ -63,34 +63,34 @@ impl Group {
     }
 
     /// All of them, by number.
-    pub fn all(&self) -> impl Iterator<Item = &Vcpu> {
+    pub(crate) fn all(&self) -> impl Iterator<Item = &Vcpu> {
         assert_eq!(self.lent, 0, "{AWAY}");
         self.vcpus.iter().flatten()
     }
 
     /// The same.
-    pub fn all_mut(&mut self) -> impl Iterator<Item = &mut Vcpu> {
+    pub(crate) fn all_mut(&mut self) -> impl Iterator<Item = &mut Vcpu> {
         assert_eq!(self.lent, 0, "{AWAY}");
         self.vcpus.iter_mut().flatten()
     }
 
     /// Processor `number`.
-    pub fn get(&self, number: usize) -> &Vcpu {
+    pub(crate) fn get(&self, number: usize) -> &Vcpu {
         self.vcpus[number].as_ref().filter(|_| self.lent == 0).expect(AWAY)
     }
 
     /// The same.
-    pub fn get_mut(&mut self, number: usize) -> &mut Vcpu {
+    pub(crate) fn get_mut(&mut self, number: usize) -> &mut Vcpu {
         self.vcpus[number].as_mut().filter(|_| self.lent == 0).expect(AWAY)
     }
 
     /// The engine that owns the memory.
-    pub fn owner(&self) -> &Engine {
+    pub(crate) fn owner(&self) -> &Engine {
         self.get(self.user_of(0).expect("one has it")).engine()
     }
 
     /// The same.
-    pub fn owner_mut(&mut self) -> &mut Engine {
+    pub(crate) fn owner_mut(&mut self) -> &mut Engine {
         self.get_mut(self.user_of(0).expect("one has it")).engine_mut()
     }
 
@@ -99,7 +99,7 @@ impl Group {
     }
 
     /// Two processors exchange their engines, with pages and known code.
-    pub fn swap(&mut self, one: usize, other: usize) {
+    pub(crate) fn swap(&mut self, one: usize, other: usize) {
         let [a, b] = [one, other].map(|number| self.get(number).engine().handle.pointer());
         if one != other {
             let swap = match self.get(one) {
@@ -114,19 +114,19 @@ impl Group {
 
     /// Says that only the engine of processor `number` will run for long. Its TLBs then fill faster, but it empties them when it
     /// next loses a page.
-    pub fn untrack(&mut self, number: usize) {
+    pub(crate) fn untrack(&mut self, number: usize) {
         // SAFETY: the engine is open, has joined, and does not run.
         unsafe { sys::uc_smp_untrack(self.get(number).engine().handle.pointer()) };
     }
 
     /// The number of each processor's engine, then the registers of one after the other.
-    pub fn save_registers(&self) -> Vec<u64> {
+    pub(crate) fn save_registers(&self) -> Vec<u64> {
         let engines = self.all().map(|cpu| cpu.engine().number.into());
         engines.chain(self.all().flat_map(Vcpu::save_registers)).collect()
     }
 
     /// Writes back what [`Group::save_registers`] gave, before the first run.
-    pub fn restore_registers(&mut self, values: &[u64]) -> Result<(), String> {
+    pub(crate) fn restore_registers(&mut self, values: &[u64]) -> Result<(), String> {
         let count = self.vcpus.len();
         if values.len() <= count || !values.len().is_multiple_of(count) {
             return Err(format!("{} registers of {count} vCPUs", values.len()));
@@ -141,19 +141,19 @@ impl Group {
     }
 
     /// Runs processor `number` alone.
-    pub fn run(&mut self, number: usize, environment: &mut dyn Environment) -> Ran {
+    pub(crate) fn run(&mut self, number: usize, environment: &mut dyn Environment) -> Ran {
         run(self.get_mut(number), false, environment)
     }
 
     /// Takes processor `number` out, until [`Group::take_back`].
-    pub fn lend(&mut self, number: usize) -> Lent {
+    pub(crate) fn lend(&mut self, number: usize) -> Lent {
         let cpu = self.vcpus[number].take().expect(AWAY);
         self.lent += 1;
         Lent { number, cpu }
     }
 
     /// The reverse of [`Group::lend`].
-    pub fn take_back(&mut self, lent: Lent) {
+    pub(crate) fn take_back(&mut self, lent: Lent) {
         self.vcpus[lent.number] = Some(lent.cpu);
         self.lent -= 1;
     }
@@ -162,7 +162,13 @@ impl Group {
 impl Lent {
     /// Runs from `position` up to `limit` at most, with this level of the interrupt input. The guest reaches nothing of
     /// `environment` but its clocks and its own registers, to read them.
-    pub fn run(&mut self, position: u64, limit: u64, pending: Option<u8>, environment: &mut dyn Environment) -> Ran {
+    pub(crate) fn run(
+        &mut self,
+        position: u64,
+        limit: u64,
+        pending: Option<u8>,
+        environment: &mut dyn Environment,
+    ) -> Ran {
         let engine = self.cpu.engine_mut();
         engine.set_position(position);
         engine.set_limit(limit);

@@ -12,7 +12,7 @@
 //! ```
 
 mod code_buffer;
-pub mod cortex_a53;
+pub(crate) mod cortex_a53;
 pub mod cortex_m0;
 mod engine;
 pub(crate) mod group;
@@ -21,9 +21,9 @@ mod hooks;
 mod host;
 mod ports;
 pub(crate) mod vcpu;
-pub mod x86_64;
+pub(crate) mod x86_64;
 
-pub use code_buffer::{BYTES_MIN as CODE_BUFFER_BYTES_MIN, host_bytes_min};
+pub use code_buffer::BYTES_MIN as CODE_BUFFER_BYTES_MIN;
 pub(crate) use code_buffer::{MEMORY_LIMIT, address_bytes_min};
 pub use engine::host_direct_level;
 pub use engine::{ENGINE_ID, Engine};
@@ -92,12 +92,12 @@ pub struct MemoryBlock {
 /// What the guest of an A-profile or x86 CPU has executed: a program that runs for the first time costs every host the time to
 /// translate it, so it costs instructions, too, and the nodes must agree on when (patch `costs`). It belongs to the state like memory,
 /// but neither the guest nor a device reaches it: it is beyond the 40 bits of their addresses.
-pub const KNOWN_CODE_BASE: u64 = 1 << 40;
+pub(crate) const KNOWN_CODE_BASE: u64 = 1 << 40;
 
 /// Where the memory is that can be plugged while the guest runs: above all RAM and devices.
 pub const PLUGGABLE_BASE: u64 = 16 << 30;
 /// The same on a PC with hardware version 2.
-pub const HIGH_PLUGGABLE_BASE: u64 = 68 << 30;
+pub(crate) const HIGH_PLUGGABLE_BASE: u64 = 68 << 30;
 
 /// Physical addresses at which an x86 CPU reaches others. All three are whole pages.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -119,12 +119,12 @@ pub(crate) struct Wakers {
 
 impl Wakers {
     /// Whether both have the same input.
-    pub fn meet(self, other: Wakers) -> bool {
+    pub(crate) fn meet(self, other: Wakers) -> bool {
         self.interrupt && other.interrupt || self.nmi && other.nmi
     }
 
     /// As [`Control::set_pending`] takes them.
-    pub fn priority(self) -> Option<u8> {
+    pub(crate) fn priority(self) -> Option<u8> {
         match self.nmi {
             true => Some(1 + u8::from(self.interrupt)),
             false => self.interrupt.then_some(0),

@@ -4,7 +4,7 @@ use super::cortex_a53::CortexA53;
 use super::x86_64::X86_64;
 use super::{Engine, Environment, Stop};
 
-pub enum Vcpu {
+pub(crate) enum Vcpu {
     Arm64(CortexA53),
     X86(X86_64),
 }
@@ -21,47 +21,47 @@ macro_rules! either {
 }
 
 impl Vcpu {
-    pub fn arm64(&mut self) -> &mut CortexA53 {
+    pub(crate) fn arm64(&mut self) -> &mut CortexA53 {
         let Vcpu::Arm64(cpu) = self else {
             unreachable!("{MIXED}")
         };
         cpu
     }
 
-    pub fn x86(&mut self) -> &mut X86_64 {
+    pub(crate) fn x86(&mut self) -> &mut X86_64 {
         let Vcpu::X86(cpu) = self else { unreachable!("{MIXED}") };
         cpu
     }
 
-    pub fn engine(&self) -> &Engine {
+    pub(crate) fn engine(&self) -> &Engine {
         either!(self, cpu => cpu.engine())
     }
 
-    pub fn engine_mut(&mut self) -> &mut Engine {
+    pub(crate) fn engine_mut(&mut self) -> &mut Engine {
         either!(self, cpu => cpu.engine_mut())
     }
 
-    pub fn run(&mut self, environment: &mut dyn Environment) -> Stop {
+    pub(crate) fn run(&mut self, environment: &mut dyn Environment) -> Stop {
         either!(self, cpu => cpu.run(environment))
     }
 
-    pub fn is_in_user_mode(&self) -> bool {
+    pub(crate) fn is_in_user_mode(&self) -> bool {
         either!(self, cpu => cpu.is_in_user_mode())
     }
 
-    pub fn program_counter(&self) -> u64 {
+    pub(crate) fn program_counter(&self) -> u64 {
         either!(self, cpu => cpu.program_counter())
     }
 
-    pub fn registers(&self) -> Vec<(&'static str, u128)> {
+    pub(crate) fn registers(&self) -> Vec<(&'static str, u128)> {
         either!(self, cpu => cpu.registers())
     }
 
-    pub fn save_registers(&self) -> Vec<u64> {
+    pub(crate) fn save_registers(&self) -> Vec<u64> {
         either!(self, cpu => cpu.save_registers())
     }
 
-    pub fn restore_registers(&mut self, values: &[u64]) -> Result<(), String> {
+    pub(crate) fn restore_registers(&mut self, values: &[u64]) -> Result<(), String> {
         either!(self, cpu => cpu.restore_registers(values))
     }
 }

@@ -149,7 +149,7 @@ impl std::fmt::Display for CpuModel {
 }
 
 /// An x86-64 CPU and its memory.
-pub struct X86_64 {
+pub(crate) struct X86_64 {
     engine: Engine,
     model: CpuModel,
     has_chipset: bool,
@@ -158,7 +158,7 @@ pub struct X86_64 {
 impl X86_64 {
     /// A CPU in front of `memory` and `regions`, which must not overlap, after a reset. Elsewhere reads give ones, and writes
     /// do nothing.
-    pub fn new(memory: &[MemoryBlock], regions: &[Region], code_buffer_mib: Option<u16>) -> Self {
+    pub(crate) fn new(memory: &[MemoryBlock], regions: &[Region], code_buffer_mib: Option<u16>) -> Self {
         Self::on(
             Engine::new(model(code_buffer_mib), memory, regions),
             CpuModel::V2,
@@ -205,17 +205,17 @@ impl X86_64 {
     }
 
     /// Memory and position.
-    pub fn engine(&self) -> &Engine {
+    pub(crate) fn engine(&self) -> &Engine {
         &self.engine
     }
 
     /// The same.
-    pub fn engine_mut(&mut self) -> &mut Engine {
+    pub(crate) fn engine_mut(&mut self) -> &mut Engine {
         &mut self.engine
     }
 
     /// Runs until something needs the machine.
-    pub fn run(&mut self, environment: &mut dyn Environment) -> Stop {
+    pub(crate) fn run(&mut self, environment: &mut dyn Environment) -> Stop {
         let pc = self.engine.register(Id::RIP as c_int);
         match self.engine.run(pc, environment) {
             (None, uc_error::OK) if self.engine.waiting() => Stop::Waiting,
@@ -225,7 +225,7 @@ impl X86_64 {
     }
 
     /// All registers as after power on, and no cached address translations.
-    pub fn reset(&mut self) {
+    pub(crate) fn reset(&mut self) {
         self.begin_with(after_reset(self.model));
     }
 
@@ -252,12 +252,12 @@ impl X86_64 {
     }
 
     /// Whether it takes interrupts: otherwise a CPU that waits for one waits until a reset.
-    pub fn takes_interrupts(&self) -> bool {
+    pub(crate) fn takes_interrupts(&self) -> bool {
         self.engine.register(Id::EFLAGS as c_int) & INTERRUPTS != 0
     }
 
     /// The linear address of the next instruction.
-    pub fn program_counter(&self) -> u64 {
+    pub(crate) fn program_counter(&self) -> u64 {
         let words = self.words();
         words[place("CS_BASE")].wrapping_add(words[place("RIP")])
     }
@@ -295,13 +295,13 @@ impl X86_64 {
     }
 
     /// `NAMES`, in this order.
-    pub fn save_registers(&self) -> Vec<u64> {
+    pub(crate) fn save_registers(&self) -> Vec<u64> {
         let words = self.words().into_iter().take(word_count(self.model));
         words.chain(self.events()).collect()
     }
 
     /// All of them by name, in the same order. The x87's are those of its stack: ST0 is the top.
-    pub fn registers(&self) -> Vec<(&'static str, u128)> {
+    pub(crate) fn registers(&self) -> Vec<(&'static str, u128)> {
         let mut words = self.words();
         let (top, first) = (words[place("FPU_TOP")] as usize, place("FPU0"));
         words[first..first + 2 * STACK.len()].rotate_left(2 * top);
@@ -327,7 +327,7 @@ impl X86_64 {
     ///
     /// # Errors
     /// No such processor can have these values. This one is then good for another attempt or a reset only.
-    pub fn restore_registers(&mut self, values: &[u64]) -> Result<(), String> {
+    pub(crate) fn restore_registers(&mut self, values: &[u64]) -> Result<(), String> {
         let parts = values
             .split_at_checked(word_count(self.model))
             .filter(|(_, events)| events.len() == self.events().count());

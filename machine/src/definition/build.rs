@@ -425,7 +425,7 @@ impl Definition {
 
     /// BLAKE3 over everything except seed, start, UUID, a CD that can change, and the disks' quotas: machines with equal hardware digests
     /// can continue from each other's saved states.
-    pub fn hardware_digest(&self) -> [u8; 32] {
+    pub(crate) fn hardware_digest(&self) -> [u8; 32] {
         self.hardware_digest_with(&BootDigest::of(&self.boot))
     }
 
@@ -475,7 +475,7 @@ impl Definition {
 pub(crate) struct BootDigest(Vec<[u8; 32]>, Option<String>);
 
 impl BootDigest {
-    pub fn of(boot: &Boot) -> BootDigest {
+    pub(crate) fn of(boot: &Boot) -> BootDigest {
         let digest = |bytes: &[u8]| *blake3::hash(bytes).as_bytes();
         match boot {
             Boot::Firmware(firmware) => BootDigest(vec![digest(firmware)], None),

@@ -5,9 +5,9 @@ use crate::{AgreedTime, FrameOut, SerialOut};
 
 /// Serial bytes one entry may emit; more are counted and dropped. A guest that prints in a loop writes about one byte
 /// per 20 instructions, so this is far above what a grant of sensible length brings forth.
-pub const SERIAL_BYTES_PER_ENTRY_MAX: usize = 1 << 20;
+pub(crate) const SERIAL_BYTES_PER_ENTRY_MAX: usize = 1 << 20;
 /// Frames one entry may emit; more are counted and dropped, as a real segment would lose them.
-pub const FRAMES_PER_ENTRY_MAX: usize = 1 << 14;
+pub(crate) const FRAMES_PER_ENTRY_MAX: usize = 1 << 14;
 
 /// The present moment, for a device.
 pub struct Context<'a> {
@@ -40,7 +40,7 @@ impl<'a> Context<'a> {
     }
 
     /// Sends an Ethernet frame (without FCS).
-    pub fn send_frame(&mut self, bytes: Vec<u8>) {
+    pub(crate) fn send_frame(&mut self, bytes: Vec<u8>) {
         if self.emitted.frames.len() + self.emitted.taken >= FRAMES_PER_ENTRY_MAX {
             self.emitted.dropped += 1;
             return;
@@ -53,12 +53,12 @@ impl<'a> Context<'a> {
     }
 
     /// Switches the machine off: only a reset starts it again.
-    pub fn switch_off(&mut self) {
+    pub(crate) fn switch_off(&mut self) {
         self.emitted.switched_off = true;
     }
 
     /// Pulls the board's reset line.
-    pub fn reset_board(&mut self) {
+    pub(crate) fn reset_board(&mut self) {
         self.emitted.reset = true;
     }
 
@@ -73,7 +73,7 @@ impl<'a> Context<'a> {
     }
 
     /// Sends one byte on the serial line.
-    pub fn send_serial(&mut self, byte: u8) {
+    pub(crate) fn send_serial(&mut self, byte: u8) {
         let serial = &mut self.emitted.serial;
         let line = match serial.iter_mut().position(|line| line.port == self.port) {
             Some(index) => &mut serial[index],

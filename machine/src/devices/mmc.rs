@@ -87,7 +87,7 @@ pub(crate) fn replace_disc(disc: &mut Overlay, disk: &Disk) -> bool {
 impl Cdrom {
     /// What a drive that holds `disk` answers. One that `is_built_in` reports no change if the guest only closes the tray: Linux would
     /// fail the mount for which it has done that.
-    pub fn execute(&mut self, packet: &Packet, disk: &Overlay, is_built_in: bool) -> Result<Reply, Sense> {
+    pub(super) fn execute(&mut self, packet: &Packet, disk: &Overlay, is_built_in: bool) -> Result<Reply, Sense> {
         let (was_open, reply) = (self.is_open, self.reply(packet, blocks(disk)));
         if is_built_in && was_open && !self.is_open {
             (self.needs_attention, self.event) = (false, 0);
@@ -96,7 +96,7 @@ impl Cdrom {
     }
 
     /// The operator has put `disk` in, also if the guest had locked the tray.
-    pub fn change(&mut self, disk: &Overlay) {
+    pub(super) fn change(&mut self, disk: &Overlay) {
         let has_disc = blocks(disk).is_some();
         *self = Cdrom {
             needs_attention: has_disc,

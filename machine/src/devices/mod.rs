@@ -13,25 +13,25 @@
 //! 2. Its behaviour depends only on its own state and the arguments.
 //! 3. `restore(save())` on a device made from the same definition gives an equal device.
 
-pub mod acpi_pm;
+pub(crate) mod acpi_pm;
 pub mod ahci;
 #[cfg(test)]
 pub(crate) mod bench;
-pub mod cmos;
+pub(crate) mod cmos;
 mod context;
 pub(crate) mod description;
 pub mod e1000;
 pub mod flash;
-pub mod fw_cfg;
+pub(crate) mod fw_cfg;
 pub mod i6300esb;
 pub mod i8042;
 pub mod lan9118;
 mod mmc;
 pub mod nic;
-pub mod ns16550;
+pub(crate) mod ns16550;
 mod pace;
 pub mod pci;
-pub mod pit;
+pub(crate) mod pit;
 pub mod pl011;
 pub mod pl031;
 pub mod pl061;
@@ -40,7 +40,7 @@ pub mod tso;
 pub mod uart;
 pub mod vga;
 pub mod virtio;
-pub mod zero;
+pub(crate) mod zero;
 
 pub use context::{Context, Emitted};
 
@@ -246,19 +246,19 @@ pub enum DeviceStateError {
 }
 
 /// Bytes of a device's state: one version byte, then postcard.
-pub fn encode_state<S: Serialize>(version: u8, state: &S) -> Vec<u8> {
+pub(crate) fn encode_state<S: Serialize>(version: u8, state: &S) -> Vec<u8> {
     let bytes = vec![version];
     postcard::to_extend(state, bytes).expect("device states are plain data: postcard cannot refuse them")
 }
 
 /// A device's state by the names of its fields, for people. A value that JSON does not have becomes the reason: a guest must
 /// not stop a node by what it writes into a register.
-pub fn name_state<S: Serialize>(state: &S) -> serde_json::Value {
+pub(crate) fn name_state<S: Serialize>(state: &S) -> serde_json::Value {
     serde_json::to_value(state).unwrap_or_else(|error| error.to_string().into())
 }
 
 /// The reverse of [`encode_state`]: the version must be equal and no byte may be left over.
-pub fn decode_state<S: DeserializeOwned>(version: u8, saved: &[u8]) -> Result<S, DeviceStateError> {
+pub(crate) fn decode_state<S: DeserializeOwned>(version: u8, saved: &[u8]) -> Result<S, DeviceStateError> {
     let malformed = |reason: &str| DeviceStateError::Malformed {
         length: saved.len(),
         reason: reason.to_owned(),

@@ -45,7 +45,7 @@ pub(crate) struct Queue<'a> {
 
 impl Queue<'_> {
     /// How many of the frames it has room for, even if the driver takes none. An empty queue takes the first one, whatever comes of it.
-    pub fn room_for(&self, frames: Offered<'_, '_>, is_cut: impl Fn(&LargeSegment) -> bool) -> usize {
+    pub(crate) fn room_for(&self, frames: Offered<'_, '_>, is_cut: impl Fn(&LargeSegment) -> bool) -> usize {
         let (mut count, mut bytes) = (self.waiting.len(), self.waiting.iter().map(Vec::len).sum::<usize>());
         let fits = |frame: &&[u8]| {
             let is_first = count == 0;

@@ -20,7 +20,7 @@ pub const FRAME_BYTES_MAX: usize = ETHERNET_BYTES + TAG_BYTES + 40 + 65_535;
 const PART_BYTES_MIN: u16 = 32;
 
 /// Offset of the checksum in a TCP header (RFC 9293 section 3.1).
-pub const CHECKSUM_AT: usize = 16;
+pub(crate) const CHECKSUM_AT: usize = 16;
 const SEQUENCE_AT: usize = 4;
 const FLAGS_AT: usize = 13;
 const FIN_PSH: u8 = 0x09;
@@ -35,22 +35,22 @@ pub(crate) enum Mtu {
 
 impl Mtu {
     /// Lengths of frames that are no large segments.
-    pub fn frame_bytes(self) -> RangeInclusive<usize> {
+    pub(crate) fn frame_bytes(self) -> RangeInclusive<usize> {
         ETHERNET_BYTES..=ETHERNET_BYTES + TAG_BYTES + self as usize
     }
 
     /// Whether such a NIC takes `frame`.
-    pub fn carries(self, frame: &[u8]) -> bool {
+    pub(crate) fn carries(self, frame: &[u8]) -> bool {
         self.frame_bytes().contains(&frame.len()) || self.large_segment(frame).is_some()
     }
 
     /// See [`LargeSegment::parse`].
-    pub fn large_segment(self, frame: &[u8]) -> Option<LargeSegment> {
+    pub(crate) fn large_segment(self, frame: &[u8]) -> Option<LargeSegment> {
         LargeSegment::find_long(frame).filter(|segment| self.fits(segment, frame))
     }
 
     /// See [`LargeSegment::parse_any`].
-    pub fn any_segment(self, frame: &[u8]) -> Option<LargeSegment> {
+    pub(crate) fn any_segment(self, frame: &[u8]) -> Option<LargeSegment> {
         LargeSegment::find(frame).filter(|segment| self.fits(segment, frame))
     }
 
@@ -61,7 +61,7 @@ impl Mtu {
     }
 
     /// What leaves for a driver's complete `frame`; `None`: it would be taken for something else.
-    pub fn leaving(self, frame: Vec<u8>) -> Option<Vec<u8>> {
+    pub(crate) fn leaving(self, frame: Vec<u8>) -> Option<Vec<u8>> {
         match (self, LargeSegment::find_long(&frame)) {
             (_, None) => Some(frame),
             // A long packet without a tag would be taken for a large segment.
@@ -104,7 +104,8 @@ impl LargeSegment {
     }
 
     /// The same, however short it is: a driver says that the frame is to be cut.
-    pub fn parse_any(frame: &[u8]) -> Option<LargeSegment> {
+    #[cfg(test)]
+    pub(crate) fn parse_any(frame: &[u8]) -> Option<LargeSegment> {
         Mtu::Standard.any_segment(frame)
     }
 
@@ -141,7 +142,7 @@ impl LargeSegment {
     }
 
     /// The sum that a driver finds in place of the checksum, to go on from.
-    pub fn pseudo_header(&self, frame: &[u8]) -> [u8; 2] {
+    pub(crate) fn pseudo_header(&self, frame: &[u8]) -> [u8; 2] {
         let ip = IpSlice::from_slice(&frame[self.packet_at..]).expect("it was parsed");
         (!pseudo_header(&ip).ones_complement()).to_ne_bytes()
     }

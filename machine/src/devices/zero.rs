@@ -6,7 +6,7 @@ const STATE_VERSION: u8 = 1;
 
 /// A register block without a device.
 #[derive(Debug, Default)]
-pub struct Zero;
+pub(crate) struct Zero;
 
 impl Device for Zero {
     fn read(&mut self, _offset: u32, _size: u8, _cx: &mut Context<'_>) -> u32 {

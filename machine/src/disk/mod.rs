@@ -163,7 +163,7 @@ impl Disk {
     }
 
     /// Whether `other` can take its place in a running machine: it has the same contents, and neither less room nor a lower quota.
-    pub fn can_become(&self, other: &Disk) -> bool {
+    pub(crate) fn can_become(&self, other: &Disk) -> bool {
         (self.digest, self.read_only) == (other.digest, other.read_only)
             && self.image.bytes() <= other.image.bytes()
             && self.written_bytes_max <= other.written_bytes_max

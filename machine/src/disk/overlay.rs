@@ -110,7 +110,7 @@ impl Overlay {
     ///
     /// # Panics
     /// Its own disk cannot [become](Disk::can_become) that one.
-    pub fn enlarge(&mut self, disk: &Disk) {
+    pub(crate) fn enlarge(&mut self, disk: &Disk) {
         assert!(self.disk.can_become(disk), "the caller compares");
         // What was written lies in the slots that it has.
         let slots = Arc::clone(&self.disk.slots);
@@ -157,7 +157,7 @@ impl Overlay {
 
     /// Whether [`Overlay::write`] takes `length` bytes at `offset`. Each block that holds nothing yet must have room, whatever the
     /// bytes are.
-    pub fn check_write(&self, offset: u64, length: u64) -> Result<(), DiskError> {
+    pub(crate) fn check_write(&self, offset: u64, length: u64) -> Result<(), DiskError> {
         self.check_room(offset, length, |_, block| match block {
             Some(block) => FILLED_COUNTS - block.counts(),
             None => FILLED_COUNTS,
@@ -201,7 +201,7 @@ impl Overlay {
     }
 
     /// Writes zeroes; otherwise as [`Overlay::write`].
-    pub fn write_zeroes(&mut self, offset: u64, length: u64) -> Result<(), DiskError> {
+    pub(crate) fn write_zeroes(&mut self, offset: u64, length: u64) -> Result<(), DiskError> {
         self.check_room(offset, length, |bytes, block| match (block, bytes) {
             (Some(_), _) => 0,
             (None, BLOCK_BYTES) => ZEROES_COUNT,
@@ -234,7 +234,7 @@ impl Overlay {
 
     /// The blocks written after `mark`, ascending: number, and contents or `None` for zeroes. Some may have the same
     /// contents as before. The last block of a disk may extend beyond its end.
-    pub fn written_since(&self, mark: Mark) -> impl Iterator<Item = (u32, Option<Contents<'_>>)> {
+    pub(crate) fn written_since(&self, mark: Mark) -> impl Iterator<Item = (u32, Option<Contents<'_>>)> {
         let groups = self.groups.iter().filter(move |(_, group)| group.written >= mark);
         groups.flat_map(move |(&high, group)| {
             let blocks = group.blocks.iter().filter(move |block| block.written >= mark);
@@ -269,7 +269,7 @@ impl Overlay {
     }
 
     /// Puts a block as [`Overlay::blocks`] gave it in place of what is there; checks it.
-    pub fn set_block(&mut self, number: u32, contents: Option<&[u8; BLOCK_BYTES]>) -> Result<(), DiskError> {
+    pub(crate) fn set_block(&mut self, number: u32, contents: Option<&[u8; BLOCK_BYTES]>) -> Result<(), DiskError> {
         let impossible = |reason| Err(DiskError::Impossible { number, reason });
         let start = u64::from(number) * BLOCK_BYTES as u64;
         self.check_block(number, contents.map_or(ZEROES_COUNT, |_| FILLED_COUNTS))?;
@@ -288,7 +288,7 @@ impl Overlay {
 
     /// Adds a block whose contents are in `slot`, one of the disk's, and have this `hash`. They are not read. Blocks come in ascending
     /// order.
-    pub fn adopt_block(&mut self, number: u32, hash: Digest, slot: Slot) -> Result<(), DiskError> {
+    pub(crate) fn adopt_block(&mut self, number: u32, hash: Digest, slot: Slot) -> Result<(), DiskError> {
         self.check_block(number, FILLED_COUNTS)?;
         let blocks = changed_blocks((&mut self.groups, &mut self.unhashed), number, self.now);
         if blocks.last().is_some_and(|last| last.number >= in_group(number)) {
@@ -306,7 +306,7 @@ impl Overlay {
     }
 
     /// Moves all contents that are in memory to the disk's slots.
-    pub fn spill_all(&mut self) {
+    pub(crate) fn spill_all(&mut self) {
         self.spill_down_to(0);
     }
 

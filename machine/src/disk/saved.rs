@@ -19,7 +19,7 @@ const BYTES: u8 = 1;
 
 impl Overlay {
     /// How many bytes [`Overlay::save`] writes.
-    pub fn saved_bytes(&self) -> u64 {
+    pub(crate) fn saved_bytes(&self) -> u64 {
         let record = |contents: Option<_>| 5 + contents.map_or(0, |_| BLOCK_BYTES as u64);
         self.blocks()
             .fold(HEADER_BYTES as u64, |sum, (_, contents)| sum + record(contents))

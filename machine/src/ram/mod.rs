@@ -14,10 +14,12 @@ mod tree;
 mod written;
 
 pub use frozen::FrozenPage;
-pub use leaf::Mark;
-pub use pages::View;
-pub use tree::{LateHash, Tree, root, root_of};
-pub use written::{Part, SAMPLE_EVERY};
+pub(crate) use leaf::Mark;
+pub(crate) use pages::View;
+pub(crate) use tree::root;
+pub(crate) use tree::{LateHash, Tree, root_of};
+pub use written::Part;
+pub(crate) use written::SAMPLE_EVERY;
 
 use pages::Pages;
 use std::fs::File;
@@ -27,7 +29,7 @@ use std::os::unix::fs::FileExt;
 use std::sync::{Arc, LazyLock};
 
 /// Unit in which memory is saved, digested and mapped.
-pub const PAGE_BYTES: usize = 4096;
+pub(crate) const PAGE_BYTES: usize = 4096;
 
 /// A block of this size can hold a server, whose processes miss the host's TLB after each switch. Smaller ones are mostly untouched.
 const HUGE_PAGES_FROM_BYTES: usize = 256 << 20;
@@ -46,7 +48,7 @@ pub(crate) static HUGE_PAGES_ON_REQUEST: LazyLock<bool> = LazyLock::new(|| {
 });
 
 /// Is the page all zero?
-pub fn is_zero(page: &[u8]) -> bool {
+pub(crate) fn is_zero(page: &[u8]) -> bool {
     // In words: the compiler makes vector instructions of it.
     page.as_chunks::<32>().0.iter().all(|chunk| *chunk == [0; 32])
 }
@@ -56,7 +58,7 @@ pub fn is_zero(page: &[u8]) -> bool {
 ///
 /// # Errors
 /// The kernel's error: `PermissionDenied` if a policy forbids code that is not in a file.
-pub fn ask_for(bytes: u64) -> io::Result<()> {
+pub(crate) fn ask_for(bytes: u64) -> io::Result<()> {
     let bytes = usize::try_from(bytes).map_err(io::Error::other)?;
     try_mapping(bytes, libc::PROT_WRITE, libc::MAP_PRIVATE)?;
     try_mapping(host_page_bytes(), libc::PROT_EXEC, libc::MAP_SHARED)
@@ -123,7 +125,7 @@ impl Ram {
     }
 
     /// The `length` bytes at `offset`. Their pages count as written.
-    pub fn bytes_mut(&mut self, offset: usize, length: usize) -> &mut [u8] {
+    pub(crate) fn bytes_mut(&mut self, offset: usize, length: usize) -> &mut [u8] {
         assert!(offset + length <= self.length);
         (offset / PAGE_BYTES..(offset + length).div_ceil(PAGE_BYTES)).for_each(|page| self.pages.before_write(page));
         // SAFETY: they are in the mapping, `&mut self` excludes references to it, and no view reads these pages any more.
@@ -141,7 +143,7 @@ impl Ram {
     ///
     /// Most of a large memory was never touched, and reading it costs a page fault each. The host knows which pages it
     /// has; where it does not tell, all are read. What comes out is the same.
-    pub fn nonzero_pages(&self) -> impl Iterator<Item = (usize, &[u8])> {
+    pub(crate) fn nonzero_pages(&self) -> impl Iterator<Item = (usize, &[u8])> {
         let touched = resident::look(self).into_iter().flatten();
         let pages = touched.map(|number| (number, &self.bytes()[number * PAGE_BYTES..][..PAGE_BYTES]));
         pages.filter(|(_, page)| !is_zero(page))
@@ -171,7 +173,7 @@ impl Ram {
 
     /// Some hosts give huge pages only on request, and a large heap is much slower without them. Other hosts are not asked,
     /// because a page fault could then wait for them to compact their memory.
-    pub fn prefer_huge_pages(&self) {
+    pub(crate) fn prefer_huge_pages(&self) {
         if self.length >= HUGE_PAGES_FROM_BYTES && *HUGE_PAGES_ON_REQUEST {
             // SAFETY: as below.
             unsafe { libc::madvise(self.as_ptr().cast(), self.length, libc::MADV_HUGEPAGE) };
@@ -179,7 +181,7 @@ impl Ram {
     }
 
     /// Asks the host for small pages only. With huge pages, each store to memory that was given back would make it clear 2 MiB.
-    pub fn keep_pages_small(&self) {
+    pub(crate) fn keep_pages_small(&self) {
         // SAFETY: advice about our own mapping changes none of its contents. A host that refuses it has no huge pages.
         unsafe { libc::madvise(self.as_ptr().cast(), self.length, libc::MADV_NOHUGEPAGE) };
     }
@@ -201,7 +203,7 @@ impl Ram {
     }
 
     /// What an engine needs to report its writes.
-    pub fn tracked(&self) -> unicorn_engine_sys::uc_tracked {
+    pub(crate) fn tracked(&self) -> unicorn_engine_sys::uc_tracked {
         self.pages.tracked()
     }
 

@@ -35,7 +35,7 @@ const PART_TAG: &[u8] = b"quorate part of memory 1";
 const BRANCH_WORK: usize = 3;
 
 /// It is there when its update has ended.
-pub type LateHash = Arc<OnceLock<Digest>>;
+pub(crate) type LateHash = Arc<OnceLock<Digest>>;
 
 /// The hashes of one block of memory, and when each page last changed.
 pub struct Tree {
@@ -91,7 +91,7 @@ impl Tree {
     }
 
     /// Begins an update of `part`, whose written pages were just [collected](Written::collect).
-    pub fn begin_update(&mut self, ram: &Ram, part: Part) -> LateHash {
+    pub(crate) fn begin_update(&mut self, ram: &Ram, part: Part) -> LateHash {
         let stale = &mut self.written.stale;
         let pages = VecDeque::from_iter(part.leaves(ram).map(|leaf| (leaf, stale[leaf])).filter(|it| it.1 != 0));
         for (leaf, bits) in &pages {
@@ -186,7 +186,7 @@ impl Tree {
     }
 
     /// That hash in any case; `None` for a page of zeroes, and beyond the memory.
-    pub fn current_hash(&self, ram: &Ram, page: usize) -> Option<Digest> {
+    pub(crate) fn current_hash(&self, ram: &Ram, page: usize) -> Option<Digest> {
         match page >= ram.length / PAGE_BYTES || self.is_current(ram, page) {
             true => self.page_hash(page).copied(),
             false => Some(page_hash(ram.page(page))).filter(|hash| *hash != ZERO_PAGE),
@@ -284,12 +284,12 @@ impl Tree {
     }
 
     /// The hash of a page as of the last update; `None` for a page of zeroes.
-    pub fn page_hash(&self, number: usize) -> Option<&Digest> {
+    pub(crate) fn page_hash(&self, number: usize) -> Option<&Digest> {
         self.branches.get(&(number / BRANCH_PAGES))?.page_hash(number)
     }
 
     /// The pages from `first` on that are not zero, as of the last update, ascending.
-    pub fn used_from(&self, first: usize) -> impl Iterator<Item = usize> {
+    pub(crate) fn used_from(&self, first: usize) -> impl Iterator<Item = usize> {
         self.branches
             .range(first / BRANCH_PAGES..)
             .flat_map(move |(number, branch)| {
@@ -330,7 +330,7 @@ impl Branch {
 }
 
 /// The hash of the memory, from its contents alone.
-pub fn root(ram: &Ram) -> Digest {
+pub(crate) fn root(ram: &Ram) -> Digest {
     let pages: Vec<_> = ram
         .nonzero_pages()
         .map(|(number, page)| (number, page_hash(page)))
@@ -339,7 +339,7 @@ pub fn root(ram: &Ram) -> Digest {
 }
 
 /// The same if it had these ascending `pages`, by their numbers and hashes.
-pub fn root_of(ram: &Ram, pages: &[(usize, Digest)]) -> Digest {
+pub(crate) fn root_of(ram: &Ram, pages: &[(usize, Digest)]) -> Digest {
     let groups = pages.chunk_by(|(a, _), (b, _)| a / GROUP_PAGES == b / GROUP_PAGES);
     let mut records: Vec<Record> = groups
         .filter_map(|group| Some(record(group[0].0 / GROUP_PAGES, &group_hash(group.iter().copied())?)))

@@ -7,7 +7,7 @@ use super::pages::in_word;
 use super::{PAGE_BYTES, Ram};
 
 /// One page in so many is a sample. It is a prime, so no aligned table has all or none of them.
-pub const SAMPLE_EVERY: usize = 509;
+pub(crate) const SAMPLE_EVERY: usize = 509;
 
 /// One of several equal parts of a memory. They are interleaved, so each has its share of the busy pages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,7 +26,7 @@ impl Part {
 }
 
 /// Each set of pages has a word for each leaf, and lacks those that were written after the last [`Written::collect`].
-pub struct Written {
+pub(crate) struct Written {
     /// No digest has asked for them yet.
     pub(super) stale: Vec<u64>,
     /// They may differ from those of the snapshot that is being taken.
@@ -53,7 +53,7 @@ impl Written {
     }
 
     /// Takes the written pages of `part`, and returns them in ascending order. Each engine must learn of them before it runs again.
-    pub fn collect(&mut self, ram: &Ram, part: Part) -> Vec<u32> {
+    pub(crate) fn collect(&mut self, ram: &Ram, part: Part) -> Vec<u32> {
         let mut pages = Vec::new();
         for leaf in part
             .leaves(ram)
@@ -73,7 +73,7 @@ impl Written {
     }
 
     /// How many samples have changed since the last call, and how many are not zero. Both follow from the contents alone.
-    pub fn sample(&mut self, ram: &Ram) -> [usize; 2] {
+    pub(crate) fn sample(&mut self, ram: &Ram) -> [usize; 2] {
         let (mut changed, mut used) = (0, 0);
         for (page, [now, before]) in (0..).step_by(SAMPLE_EVERY).zip(&mut self.samples) {
             if ram.pages.written[page / LEAF_PAGES].load(Relaxed) & bit(page) != 0 {
@@ -92,7 +92,7 @@ impl Written {
     }
 
     /// How many pages were written since the last mark: for the first time, and again.
-    pub fn since_mark(&self, ram: &Ram) -> [u64; 2] {
+    pub(crate) fn since_mark(&self, ram: &Ram) -> [u64; 2] {
         let since = ram
             .pages
             .written
@@ -109,7 +109,7 @@ impl Written {
     }
 
     /// Any page may differ from a snapshot that has the pages `kept`.
-    pub fn forget_copies(&mut self, kept: impl Iterator<Item = usize>) {
+    pub(crate) fn forget_copies(&mut self, kept: impl Iterator<Item = usize>) {
         self.uncopied = self
             .marked
             .iter()
@@ -124,14 +124,14 @@ impl Written {
     }
 
     /// The lowest such page from `first` on.
-    pub fn next_uncopied(&self, first: usize) -> Option<usize> {
+    pub(crate) fn next_uncopied(&self, first: usize) -> Option<usize> {
         let words = self.uncopied.iter().enumerate().skip(first / LEAF_PAGES);
         words
             .flat_map(|(leaf, bits)| in_word(leaf, *bits))
             .find(|page| *page >= first)
     }
 
-    pub fn note_copied(&mut self, page: usize) {
+    pub(crate) fn note_copied(&mut self, page: usize) {
         self.uncopied[page / LEAF_PAGES] &= !bit(page);
     }
 }

@@ -22,7 +22,7 @@
 mod helpers;
 mod job;
 
-pub use helpers::Helper;
+pub(crate) use helpers::Helper;
 
 use crate::core::Core;
 use crate::cpu::group::{Group, Ran};
@@ -39,7 +39,7 @@ const SWITCH_COST: u64 = 100;
 const START_COST: u64 = 10_000;
 
 /// The processors.
-pub struct Processors {
+pub(crate) struct Processors {
     pub(crate) group: Group,
     /// The one that runs next, or ran last. Its engine has the position.
     current: usize,
@@ -60,7 +60,7 @@ struct Phase {
 
 impl Processors {
     /// After power on.
-    pub fn new(group: Group) -> Self {
+    pub(crate) fn new(group: Group) -> Self {
         Processors {
             group,
             current: 0,
@@ -71,44 +71,44 @@ impl Processors {
     }
 
     /// The processor that runs next, or ran last.
-    pub fn current(&self) -> &Vcpu {
+    pub(crate) fn current(&self) -> &Vcpu {
         self.group.get(self.current)
     }
 
     /// The same.
-    pub fn current_mut(&mut self) -> &mut Vcpu {
+    pub(crate) fn current_mut(&mut self) -> &mut Vcpu {
         self.group.get_mut(self.current)
     }
 
     /// Its number.
-    pub fn current_number(&self) -> usize {
+    pub(crate) fn current_number(&self) -> usize {
         self.current
     }
 
     /// Call this when `cores` were reset or restored.
-    pub fn follow(&mut self, cores: &mut Core) {
+    pub(crate) fn follow(&mut self, cores: &mut Core) {
         let position = self.phase.take().map_or(self.position(), |phase| phase.limit);
         self.select(cores.schedule().turn(), position);
     }
 
     /// See [`Machine::helpers`](crate::Machine::helpers).
-    pub fn helpers(&self, threads: usize) -> Vec<Helper> {
+    pub(crate) fn helpers(&self, threads: usize) -> Vec<Helper> {
         self.jobs.helpers(self.group.all().count(), threads)
     }
 
     /// Whether a phase is under way: then nothing but [`Processors::step`] may change the machine.
-    pub fn is_in_phase(&self) -> bool {
+    pub(crate) fn is_in_phase(&self) -> bool {
         self.phase.is_some()
     }
 
     /// Takes the ticks of the last run.
-    pub fn take_last_run(&mut self) -> u64 {
+    pub(crate) fn take_last_run(&mut self) -> u64 {
         std::mem::take(&mut self.last_run)
     }
 
     /// Lets the processors, of which one at least is awake, execute until something needs the machine. Returns the ticks of the
     /// grant that this used.
-    pub fn step(&mut self, system: &mut System) -> u64 {
+    pub(crate) fn step(&mut self, system: &mut System) -> u64 {
         if self.phase.is_none() && system.core.schedule().left() == 0 {
             if let Core::Pc(chipset) = &mut system.core
                 && let Some((number, page)) = chipset.take_start()

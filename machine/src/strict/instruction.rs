@@ -243,7 +243,7 @@ impl Instruction {
 
     /// Nothing after it is in the same block: it may continue elsewhere, or what holds back exceptions may change.
     #[must_use]
-    pub fn ends_block(self) -> bool {
+    pub(crate) fn ends_block(self) -> bool {
         use Instruction as I;
         match self {
             I::Branch { .. } | I::BranchLink { .. } | I::BranchExchange { .. } | I::BranchLinkExchange { .. } => true,

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 /// A model and its copy.
 ///
 /// Invariant: the copy is what the HAL held after `copied` writes.
-pub struct Observed {
+pub(crate) struct Observed {
     /// What runs.
     pub model: Processor,
     /// What is looked at.
@@ -20,7 +20,7 @@ pub struct Observed {
 
 impl Observed {
     /// A CPU in front of `memory` and `regions`, with `hal` behind it; see [`Processor::new`].
-    pub fn new(memory: &[MemoryBlock], regions: &[Region], hal: Box<dyn Hal>) -> Self {
+    pub(crate) fn new(memory: &[MemoryBlock], regions: &[Region], hal: Box<dyn Hal>) -> Self {
         Observed {
             model: Processor::new(memory, regions, hal),
             copy: CortexM0::new(memory, regions, None),
@@ -29,7 +29,7 @@ impl Observed {
     }
 
     /// Puts into the HAL what was put into the copy: memory, and registers.
-    pub fn fill(&mut self) {
+    pub(crate) fn fill(&mut self) {
         self.copied = None;
         let engine = self.copy.engine();
         for (index, block) in engine.blocks().enumerate() {
@@ -49,7 +49,7 @@ impl Observed {
     }
 
     /// Takes the copy again, if something was written: registers, and memory the guest may write.
-    pub fn copy(&mut self) {
+    pub(crate) fn copy(&mut self) {
         let writes = Some(self.model.accesses().writes);
         if self.copied == writes {
             return;

@@ -1,9 +1,9 @@
 //! The parts around an x86-64 processor: the interrupt controllers that a PC has since 1984 ([`pic`]), the local APIC ([`apic`]), and the
 //! ports that reset the board. Other timers are devices of the board here. That is hardware version 1; version 2 has a `chipset`.
 
-pub mod apic;
+pub(crate) mod apic;
 pub(crate) mod chipset;
-pub mod pic;
+pub(crate) mod pic;
 
 use crate::AgreedTime;
 use crate::boot::Loaded;
@@ -14,18 +14,18 @@ use pic::Pic;
 use serde::{Deserialize, Serialize};
 
 /// The regions of the core: the registers of [`apic`] in memory, and what only ports lead to: [`pic`], and the reset ports.
-pub const APIC: usize = 0;
+pub(crate) const APIC: usize = 0;
 /// The interrupt controllers.
-pub const PIC: usize = 1;
+pub(crate) const PIC: usize = 1;
 /// The reset ports; offsets are [`RESET_CONTROL`], [`PORT_92`] and [`KEYBOARD`].
-pub const RESET_PORTS: usize = 2;
+pub(crate) const RESET_PORTS: usize = 2;
 
 /// RST_CNT at port 0xcf9 (Intel 82371SB): bit 2 resets.
-pub const RESET_CONTROL: u32 = 0;
+pub(crate) const RESET_CONTROL: u32 = 0;
 /// The system control port A of the PS/2: bit 0 resets, bit 1 is the gate of address line 20, which is always open.
-pub const PORT_92: u32 = 1;
+pub(crate) const PORT_92: u32 = 1;
 /// The commands of a keyboard controller. There is none, but this one resets.
-pub const KEYBOARD: u32 = 2;
+pub(crate) const KEYBOARD: u32 = 2;
 /// Its command that pulses the reset line.
 const PULSE_RESET: u32 = 0xfe;
 
@@ -47,7 +47,7 @@ fn resets(offset: u32, value: u32) -> bool {
 }
 
 /// Does the CPU's first step: the firmware's copy below 1 MiB is as after power on.
-pub fn start(cpu: &mut X86_64, loaded: &Loaded<'_>) {
+pub(crate) fn start(cpu: &mut X86_64, loaded: &Loaded<'_>) {
     for (address, bytes) in &loaded.pieces {
         cpu.engine_mut()
             .write_memory(*address, bytes)
@@ -58,7 +58,7 @@ pub fn start(cpu: &mut X86_64, loaded: &Loaded<'_>) {
 
 /// Whether the CPU executes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Run {
+pub(crate) enum Run {
     /// It does.
     Executes,
     /// HLT: it waits for an interrupt.
@@ -71,7 +71,7 @@ pub enum Run {
 
 /// The state of a core besides its registers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CoreSystem {
+pub(crate) struct CoreSystem {
     /// Interrupt controllers.
     pub pic: Pic,
     /// Local APIC.
@@ -86,7 +86,7 @@ pub struct CoreSystem {
 
 impl CoreSystem {
     /// A core after power on at `start`.
-    pub fn new(start: AgreedTime) -> Self {
+    pub(crate) fn new(start: AgreedTime) -> Self {
         CoreSystem {
             pic: Pic::default(),
             apic: Apic::new(),
@@ -97,7 +97,7 @@ impl CoreSystem {
     }
 
     /// Reset: everything but the time stamp counter and the levels of the interrupt lines.
-    pub fn reset(&mut self) {
+    pub(crate) fn reset(&mut self) {
         self.pic.reset();
         self.apic = Apic::new();
         self.run = Run::Executes;
@@ -105,17 +105,17 @@ impl CoreSystem {
     }
 
     /// Whether the CPU is asked to take an interrupt.
-    pub fn is_interrupted(&self) -> bool {
+    pub(crate) fn is_interrupted(&self) -> bool {
         self.apic.pending().is_some() || self.pic.is_asserted()
     }
 
     /// The CPU takes it: its vector.
-    pub fn acknowledge(&mut self) -> u8 {
+    pub(crate) fn acknowledge(&mut self) -> u8 {
         self.apic.acknowledge().unwrap_or_else(|| self.pic.acknowledge())
     }
 
     /// Guest reads offset `offset` of region `region`.
-    pub fn read(&mut self, region: usize, offset: u32, now: AgreedTime) -> u32 {
+    pub(crate) fn read(&mut self, region: usize, offset: u32, now: AgreedTime) -> u32 {
         match region {
             APIC => self.apic.read(offset, now),
             PIC => u32::from(self.pic.read(offset)),
@@ -124,7 +124,7 @@ impl CoreSystem {
     }
 
     /// Guest writes there.
-    pub fn write(&mut self, region: usize, offset: u32, value: u32, now: AgreedTime) {
+    pub(crate) fn write(&mut self, region: usize, offset: u32, value: u32, now: AgreedTime) {
         match region {
             APIC => self.apic.write(offset, value, now),
             PIC => self.pic.write(offset, value as u8),
@@ -133,12 +133,12 @@ impl CoreSystem {
     }
 
     /// The time stamp counter.
-    pub fn time_stamp(&self, now: AgreedTime) -> u64 {
+    pub(crate) fn time_stamp(&self, now: AgreedTime) -> u64 {
         now.0 - self.time_stamp_zero.0
     }
 
     /// The CPU executed HLT.
-    pub fn halt(&mut self, cpu: &X86_64) {
+    pub(crate) fn halt(&mut self, cpu: &X86_64) {
         self.run = match self.run {
             Run::Off => Run::Off,
             _ if cpu.takes_interrupts() => Run::Waits,
@@ -147,20 +147,20 @@ impl CoreSystem {
     }
 
     /// Ends a wait when an interrupt is pending.
-    pub fn wake(&mut self) {
+    pub(crate) fn wake(&mut self) {
         if self.run == Run::Waits && self.is_interrupted() {
             self.run = Run::Executes;
         }
     }
 
     /// Agreed time leaps by `ns`, and the time stamp counter does not show it.
-    pub fn skip(&mut self, ns: u64) {
+    pub(crate) fn skip(&mut self, ns: u64) {
         self.time_stamp_zero.0 += ns;
         self.apic.skip(ns);
     }
 
     /// Replaces `self` by the saved state, restored at `now`. An error describes the invalid part.
-    pub fn restore(&mut self, saved: CoreSystem, now: AgreedTime) -> Result<(), &'static str> {
+    pub(crate) fn restore(&mut self, saved: CoreSystem, now: AgreedTime) -> Result<(), &'static str> {
         if !saved.pic.is_sound() || saved.reset_requested {
             return Err("the interrupt controller is inconsistent");
         }

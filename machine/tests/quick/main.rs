@@ -1,6 +1,7 @@
 //! The tests of the machine that need no large guest and take a few seconds at most. They are one program, which is linked once.
 
 #![allow(clippy::unwrap_used)] // also in the helpers of tests
+#![allow(unreachable_pub)] // a test program has no interface
 
 #[path = "../support/mod.rs"]
 mod support;

@@ -1,4 +1,4 @@
-//! How fast the machine is, for people: `cargo test --release -p machine --test quick speed:: -- --ignored --nocapture`.
+//! How fast the machine is, for people: `cargo test --profile=quick -p machine --test quick speed:: -- --ignored --nocapture`.
 #![allow(clippy::disallowed_types, clippy::disallowed_methods)] // measures with the host's clock
 
 use crate::support::{program, type_in};

@@ -241,7 +241,7 @@ fn boot_loaders_start_a_kernel_from_a_disk() {
 
 /// Boot loaders, a kernel at a random address, and the power button at the end.
 #[test]
-#[ignore = "takes minutes: make soak"]
+#[ignore = "takes minutes: make test-all"]
 fn debian_starts_from_its_disk_and_shuts_down() {
     let Some(definition) = debian() else { return };
     let address = "dmesg | grep -c 'page table isolation'; dmesg | grep -o 'KASLR.*'\r";

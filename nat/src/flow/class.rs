@@ -9,7 +9,7 @@ const SECOND_NS: u64 = 1_000_000_000;
 
 /// Flows with the same timeout. Within a class the flow idle for longest expires first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Class {
+pub(crate) enum Class {
     /// ICMP echo: 60 s (RFC 5508 REQ-2).
     Echo,
     /// TCP that opens, closes or was reset: 4 min (RFC 5382 REQ-5, RFC 7857 section 2.2). Short enough also after both
@@ -25,7 +25,7 @@ pub enum Class {
 
 impl Class {
     /// Every class.
-    pub const ALL: [Self; 5] = [
+    pub(crate) const ALL: [Self; 5] = [
         Self::Echo,
         Self::TcpTransitory,
         Self::UdpUnanswered,
@@ -35,13 +35,13 @@ impl Class {
 
     /// Classes that make room for a new flow in [the first revision](crate::Revision::First): of the first group that has flows,
     /// the one idle for longest. If there are none, an established connection does.
-    pub const DISPLACED: [&[Self]; 2] = [
+    pub(crate) const DISPLACED: [&[Self]; 2] = [
         &[Self::Echo, Self::TcpTransitory, Self::UdpUnanswered],
         &[Self::UdpAnswered],
     ];
 
     /// The class of a flow.
-    pub fn of(flow: &Flow) -> Self {
+    pub(crate) fn of(flow: &Flow) -> Self {
         match flow.progress {
             Progress::Echo => Self::Echo,
             Progress::Udp { answered: false } => Self::UdpUnanswered,
@@ -54,7 +54,7 @@ impl Class {
     }
 
     /// How long a flow may be idle, in nanoseconds.
-    pub const fn timeout_ns(self) -> u64 {
+    pub(crate) const fn timeout_ns(self) -> u64 {
         match self {
             Self::Echo => 60 * SECOND_NS,
             Self::TcpTransitory => 4 * 60 * SECOND_NS,
@@ -64,7 +64,7 @@ impl Class {
     }
 
     /// When a flow whose last packet came at `last` expires.
-    pub fn deadline(self, last: AgreedTime) -> AgreedTime {
+    pub(crate) fn deadline(self, last: AgreedTime) -> AgreedTime {
         AgreedTime(last.0.saturating_add(self.timeout_ns()))
     }
 }

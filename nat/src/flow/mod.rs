@@ -30,9 +30,11 @@ mod table;
 mod tcp;
 mod worth;
 
-pub use crate::ends::{Endpoint, Ends, Side, Transport};
-pub use class::Class;
-pub use proxied::{Proxied, Syn};
+pub(crate) use crate::ends::Endpoint;
+pub use crate::ends::{Ends, Side, Transport};
+pub(crate) use class::Class;
+pub(crate) use proxied::Proxied;
+pub use proxied::Syn;
 pub use table::{Opened, Table};
 pub use tcp::Phase;
 
@@ -99,7 +101,7 @@ impl Flow {
     }
 
     /// A connection that a client has begun, and not completed.
-    pub fn is_half_open(&self) -> bool {
+    pub(crate) fn is_half_open(&self) -> bool {
         self.started == Side::World && matches!(self.progress, Progress::Tcp(Phase::Opening | Phase::Answered { .. }))
     }
 

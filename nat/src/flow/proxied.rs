@@ -53,7 +53,7 @@ const TIMES_MAX: u8 = 6;
 
 impl Syn {
     /// When it is sent again; `None`: never.
-    pub fn again_at(&self) -> Option<AgreedTime> {
+    pub(crate) fn again_at(&self) -> Option<AgreedTime> {
         let pause_ns = AGAIN_NS << self.times.saturating_sub(1).min(TIMES_MAX);
         (self.times < TIMES_MAX).then(|| AgreedTime(self.at.0.saturating_add(pause_ns)))
     }
@@ -69,7 +69,7 @@ impl Proxied {
     }
 
     /// When the guest's SYN must be repeated.
-    pub fn again_at(&self) -> Option<AgreedTime> {
+    pub(crate) fn again_at(&self) -> Option<AgreedTime> {
         match self {
             Proxied::Waiting { syn, .. } => syn.again_at(),
             Proxied::Shifted(_) => None,

@@ -9,14 +9,14 @@ use crate::AgreedTime;
 ///
 /// Invariant: `counts` has each address of `connections` once, with the size of its set, which is not empty.
 #[derive(Debug, Clone, Default)]
-pub struct Sources {
+pub(super) struct Sources {
     connections: BTreeMap<IpAddr, BTreeSet<(AgreedTime, u64)>>,
     counts: BTreeSet<(usize, IpAddr)>,
 }
 
 impl Sources {
     /// Flow `id` of `address`, whose last packet came at `last`, is established.
-    pub fn insert(&mut self, address: IpAddr, last: AgreedTime, id: u64) {
+    pub(super) fn insert(&mut self, address: IpAddr, last: AgreedTime, id: u64) {
         let address = holder(address);
         let of_it = self.connections.entry(address).or_default();
         self.counts.remove(&(of_it.len(), address));
@@ -25,7 +25,7 @@ impl Sources {
     }
 
     /// Undoes [`Sources::insert`].
-    pub fn remove(&mut self, address: IpAddr, last: AgreedTime, id: u64) {
+    pub(super) fn remove(&mut self, address: IpAddr, last: AgreedTime, id: u64) {
         let address = holder(address);
         let of_it = self.connections.get_mut(&address).expect("it was inserted");
         self.counts.remove(&(of_it.len(), address));
@@ -38,7 +38,7 @@ impl Sources {
     }
 
     /// The connection that is idle for longest, and since when, of the address that has most, if that are more than `fair`.
-    pub fn oldest_of_greediest(&self, fair: usize) -> Option<(AgreedTime, u64)> {
+    pub(crate) fn oldest_of_greediest(&self, fair: usize) -> Option<(AgreedTime, u64)> {
         let (_, address) = self.counts.last().filter(|(count, _)| *count > fair)?;
         self.connections[address].first().copied()
     }

@@ -157,12 +157,12 @@ impl Table {
     }
 
     /// The id the next flow gets.
-    pub fn next_id(&self) -> u64 {
+    pub(crate) fn next_id(&self) -> u64 {
         self.next_id
     }
 
     /// Names in the world of the flows that the guest started.
-    pub fn visitors(&self) -> &Names<()> {
+    pub(crate) fn visitors(&self) -> &Names<()> {
         &self.visitors
     }
 
@@ -172,7 +172,7 @@ impl Table {
     }
 
     /// How many connections clients have begun and not completed.
-    pub fn half_open(&self) -> u32 {
+    pub(crate) fn half_open(&self) -> u32 {
         self.half_open
     }
 
@@ -182,7 +182,7 @@ impl Table {
     }
 
     /// The flow that the world knows by `name`.
-    pub fn by_world(&self, name: &Ends) -> Option<&Flow> {
+    pub(crate) fn by_world(&self, name: &Ends) -> Option<&Flow> {
         self.by_world
             .get(name)
             .map(|id| self.flows.get(*id).expect("invariant 2: an index names a flow"))
@@ -297,7 +297,7 @@ impl Table {
     }
 
     /// Changes how flow `id` is proxied.
-    pub fn set_proxied(&mut self, id: u64, proxied: Option<Proxied>) {
+    pub(crate) fn set_proxied(&mut self, id: u64, proxied: Option<Proxied>) {
         self.change(id, |flow| flow.proxied = proxied);
     }
 

@@ -93,7 +93,7 @@ impl Phase {
 
     /// The state after `segment` from `side`, if that ends a handshake. A reset of the guest that only answers a stray segment has
     /// that segment's number, and ends nothing.
-    pub fn refused_by(self, side: Side, segment: &Segment) -> Option<Self> {
+    pub(crate) fn refused_by(self, side: Side, segment: &Segment) -> Option<Self> {
         let expected = match self {
             Self::Opening => None,
             Self::Answered { expected } if side == Side::World || segment.sequence == expected => Some(expected),

@@ -58,7 +58,7 @@ impl Gateway {
 
     /// The same, but it tells the guest of this MTU.
     #[must_use]
-    pub fn with_mtu(self, mtu_bytes: u16) -> Self {
+    pub(crate) fn with_mtu(self, mtu_bytes: u16) -> Self {
         Self { mtu_bytes, ..self }
     }
 
@@ -68,17 +68,17 @@ impl Gateway {
     }
 
     /// Answers an ARP message.
-    pub fn answer_arp(&self, message: &[u8]) -> Answer {
+    pub(crate) fn answer_arp(&self, message: &[u8]) -> Answer {
         arp::answer(self, message)
     }
 
     /// Answers a DHCP message; `None` if the UDP packet is not one.
-    pub fn answer_dhcp(&self, header: &ipv4::Header, packet: &[u8]) -> Option<Answer> {
+    pub(crate) fn answer_dhcp(&self, header: &ipv4::Header, packet: &[u8]) -> Option<Answer> {
         dhcp::answer(self, header, packet)
     }
 
     /// Answers neighbour discovery; `None` if the IPv6 packet is something else.
-    pub fn answer_discovery(&self, header: &ipv6::Header, packet: &[u8]) -> Option<Answer> {
+    pub(crate) fn answer_discovery(&self, header: &ipv6::Header, packet: &[u8]) -> Option<Answer> {
         discovery::answer(self, header, packet)
     }
 
@@ -88,7 +88,7 @@ impl Gateway {
     }
 
     /// Takes a question for the time, sent from `port` to the gateway's own address at `now`.
-    pub fn take_time_request(
+    pub(crate) fn take_time_request(
         &self,
         datagram: &Datagram,
         packet: &[u8],
@@ -105,7 +105,7 @@ impl Gateway {
 
     /// Answers any other packet for the gateway's own address: echo requests only (RFC 1122 section 3.2.2.6, RFC 4443
     /// section 4.2).
-    pub fn answer_icmp(&self, datagram: &Datagram, packet: &[u8]) -> Answer {
+    pub(crate) fn answer_icmp(&self, datagram: &Datagram, packet: &[u8]) -> Answer {
         let Payload::Echo { request: true, .. } = datagram.payload else {
             return Err(DropReason::NotForwarded);
         };
@@ -127,13 +127,13 @@ impl Gateway {
 
     /// Tells the guest that the hop limit of its packet is used up. No error is sent about an ICMP error (RFC 1122 section
     /// 3.2.2).
-    pub fn time_exceeded(&self, datagram: &Datagram, packet: &[u8]) -> Option<Vec<u8>> {
+    pub(crate) fn time_exceeded(&self, datagram: &Datagram, packet: &[u8]) -> Option<Vec<u8>> {
         let kinds = [(icmp::TIME_EXCEEDED, 0), (icmpv6::TIME_EXCEEDED, 0)];
         self.error(datagram, packet, kinds, [0; 4])
     }
 
     /// Tells the guest that its packet is longer than the MTU (RFC 1191, RFC 8201).
-    pub fn too_big(&self, datagram: &Datagram, packet: &[u8]) -> Option<Vec<u8>> {
+    pub(crate) fn too_big(&self, datagram: &Datagram, packet: &[u8]) -> Option<Vec<u8>> {
         let kinds = [(icmp::UNREACHABLE, FRAGMENTATION_NEEDED), (icmpv6::PACKET_TOO_BIG, 0)];
         self.error(datagram, packet, kinds, u32::from(self.mtu_bytes).to_be_bytes())
     }

@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 
 /// The 16-bit field at `offset`, if the bytes reach that far.
-pub fn try_word(bytes: &[u8], offset: usize) -> Option<u16> {
+pub(crate) fn try_word(bytes: &[u8], offset: usize) -> Option<u16> {
     bytes
         .get(offset..)?
         .first_chunk::<2>()
@@ -21,6 +21,6 @@ pub fn set_word(bytes: &mut [u8], offset: usize, value: u16) {
 }
 
 /// Sets the address at `offset`.
-pub fn set_address(bytes: &mut [u8], offset: usize, value: Ipv4Addr) {
+pub(crate) fn set_address(bytes: &mut [u8], offset: usize, value: Ipv4Addr) {
     bytes[offset..offset + 4].copy_from_slice(&value.octets());
 }

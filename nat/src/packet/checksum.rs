@@ -6,12 +6,12 @@
 use std::net::{IpAddr, Ipv4Addr};
 
 /// The checksum of `bytes`; over bytes that contain their own correct checksum it is 0.
-pub fn of(bytes: &[u8]) -> u16 {
+pub(crate) fn of(bytes: &[u8]) -> u16 {
     !fold(sum(bytes))
 }
 
 /// The checksum of a message with its pseudo header (RFC 768, RFC 9293 section 3.1, RFC 8200 section 8.1).
-pub fn with_pseudo_header(source: IpAddr, destination: IpAddr, protocol: u8, message: &[u8]) -> u16 {
+pub(crate) fn with_pseudo_header(source: IpAddr, destination: IpAddr, protocol: u8, message: &[u8]) -> u16 {
     let of_address = |address| match address {
         IpAddr::V4(address) => sum(&address.octets()),
         IpAddr::V6(address) => sum(&address.octets()),
@@ -66,7 +66,7 @@ impl Change {
     }
 
     /// The same for UDP: 0 means "no checksum" and stays, a result of 0 is sent as 0xffff (RFC 768).
-    pub fn repair_udp(self, checksum: u16) -> u16 {
+    pub(crate) fn repair_udp(self, checksum: u16) -> u16 {
         match checksum {
             0 => 0,
             checksum => match self.repair(checksum) {

@@ -6,9 +6,9 @@ use super::bytes::set_address;
 use crate::DropReason;
 
 /// UDP port of servers.
-pub const SERVER_PORT: u16 = 67;
+pub(crate) const SERVER_PORT: u16 = 67;
 /// UDP port of clients.
-pub const CLIENT_PORT: u16 = 68;
+pub(crate) const CLIENT_PORT: u16 = 68;
 
 /// The fixed part, up to and without the magic cookie.
 const FIXED_BYTES: usize = 236;
@@ -24,33 +24,33 @@ const BOOTREPLY: u8 = 2;
 const HTYPE_ETHERNET: u8 = 1;
 
 /// Option codes (RFC 2132).
-pub mod option {
+pub(crate) mod option {
     /// Subnet mask.
-    pub const MASK: u8 = 1;
+    pub(crate) const MASK: u8 = 1;
     /// Routers.
-    pub const ROUTER: u8 = 3;
+    pub(crate) const ROUTER: u8 = 3;
     /// Name servers.
-    pub const DNS: u8 = 6;
+    pub(crate) const DNS: u8 = 6;
     /// Interface MTU.
-    pub const MTU: u8 = 26;
+    pub(crate) const MTU: u8 = 26;
     /// Broadcast address.
-    pub const BROADCAST: u8 = 28;
+    pub(crate) const BROADCAST: u8 = 28;
     /// Time servers.
-    pub const NTP: u8 = 42;
+    pub(crate) const NTP: u8 = 42;
     /// The address the client asks for.
-    pub const REQUESTED_ADDRESS: u8 = 50;
+    pub(crate) const REQUESTED_ADDRESS: u8 = 50;
     /// Lease time.
-    pub const LEASE_TIME: u8 = 51;
+    pub(crate) const LEASE_TIME: u8 = 51;
     /// Message type.
-    pub const MESSAGE_TYPE: u8 = 53;
+    pub(crate) const MESSAGE_TYPE: u8 = 53;
     /// Which server.
-    pub const SERVER_ID: u8 = 54;
+    pub(crate) const SERVER_ID: u8 = 54;
     /// Renewal time, T1.
-    pub const RENEWAL_TIME: u8 = 58;
+    pub(crate) const RENEWAL_TIME: u8 = 58;
     /// Rebinding time, T2.
-    pub const REBINDING_TIME: u8 = 59;
+    pub(crate) const REBINDING_TIME: u8 = 59;
     /// The client's name for itself; a server repeats it (RFC 6842).
-    pub const CLIENT_ID: u8 = 61;
+    pub(crate) const CLIENT_ID: u8 = 61;
     /// Nothing.
     pub(super) const PAD: u8 = 0;
     /// No more options.
@@ -114,7 +114,7 @@ impl From<Kind> for u8 {
 
 /// What a client says.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Request<'a> {
+pub(crate) struct Request<'a> {
     /// Message type.
     pub kind: Kind,
     /// Names the exchange; repeated in the answer.
@@ -136,7 +136,7 @@ pub struct Request<'a> {
 impl<'a> Request<'a> {
     /// Reads a client's message. Options in `sname` and `file` (RFC 2132 section 9.3) are not looked at: what is wanted
     /// here never needs the room.
-    pub fn parse(bytes: &'a [u8]) -> Result<Self, DropReason> {
+    pub(crate) fn parse(bytes: &'a [u8]) -> Result<Self, DropReason> {
         let (fixed, rest) = bytes.split_first_chunk::<FIXED_BYTES>().ok_or(DropReason::Malformed)?;
         let options = rest.strip_prefix(&MAGIC).ok_or(DropReason::Malformed)?;
         if fixed[..3] != [BOOTREQUEST, HTYPE_ETHERNET, 6] {
@@ -202,11 +202,11 @@ fn array<const N: usize>(bytes: &[u8]) -> Result<[u8; N], DropReason> {
 
 /// A server's answer, under construction.
 #[derive(Debug)]
-pub struct Answer(Vec<u8>);
+pub(crate) struct Answer(Vec<u8>);
 
 impl Answer {
     /// An answer to `request` that gives `yours` (0.0.0.0: no address).
-    pub fn new(request: &Request<'_>, kind: Kind, yours: Ipv4Addr) -> Self {
+    pub(crate) fn new(request: &Request<'_>, kind: Kind, yours: Ipv4Addr) -> Self {
         let mut bytes = vec![0; FIXED_BYTES];
         bytes[..3].copy_from_slice(&[BOOTREPLY, HTYPE_ETHERNET, 6]);
         bytes[4..8].copy_from_slice(&request.xid.to_be_bytes());
@@ -225,7 +225,7 @@ impl Answer {
     }
 
     /// Adds an option.
-    pub fn option(mut self, code: u8, value: &[u8]) -> Self {
+    pub(crate) fn option(mut self, code: u8, value: &[u8]) -> Self {
         self.0.push(code);
         self.0
             .push(u8::try_from(value.len()).expect("read from a length byte, or limited by the configuration"));
@@ -234,7 +234,7 @@ impl Answer {
     }
 
     /// The message.
-    pub fn finish(mut self) -> Vec<u8> {
+    pub(crate) fn finish(mut self) -> Vec<u8> {
         self.0.push(option::END);
         if self.0.len() < MESSAGE_BYTES_MIN {
             self.0.resize(MESSAGE_BYTES_MIN, option::PAD);

@@ -48,7 +48,7 @@ impl<'a> Frame<'a> {
 }
 
 /// The type of a frame that carries packets of this address's version.
-pub fn type_for(address: IpAddr) -> EtherType {
+pub(crate) fn type_for(address: IpAddr) -> EtherType {
     match address {
         IpAddr::V4(_) => EtherType::IPV4,
         IpAddr::V6(_) => EtherType::IPV6,

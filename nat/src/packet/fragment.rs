@@ -78,6 +78,6 @@ impl Fragment {
 }
 
 /// Whether a router may cut this packet, whose header was read, into fragments.
-pub fn may_be_cut(packet: &[u8]) -> bool {
+pub(crate) fn may_be_cut(packet: &[u8]) -> bool {
     packet[0] >> 4 == 4 && word(packet, IPV4_FLAGS_AT) & DO_NOT_FRAGMENT == 0
 }

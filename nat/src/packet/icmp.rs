@@ -10,20 +10,20 @@ use crate::{DropReason, Revision};
 /// Type, code, checksum, and four bytes by type; for both versions of IP.
 pub const HEADER_BYTES: usize = 8;
 /// Offset of the checksum.
-pub const CHECKSUM_AT: usize = 2;
+pub(crate) const CHECKSUM_AT: usize = 2;
 /// Offset of an echo's identifier.
-pub const ID_AT: usize = 4;
+pub(crate) const ID_AT: usize = 4;
 
 /// Message types (RFC 792).
 pub const ECHO_REPLY: u8 = 0;
 /// See [`ECHO_REPLY`].
-pub const UNREACHABLE: u8 = 3;
+pub(crate) const UNREACHABLE: u8 = 3;
 /// See [`ECHO_REPLY`].
 pub const ECHO_REQUEST: u8 = 8;
 /// See [`ECHO_REPLY`].
-pub const TIME_EXCEEDED: u8 = 11;
+pub(crate) const TIME_EXCEEDED: u8 = 11;
 /// See [`ECHO_REPLY`].
-pub const PARAMETER_PROBLEM: u8 = 12;
+pub(crate) const PARAMETER_PROBLEM: u8 = 12;
 
 /// So much of the quoted packet's transport header is always there (RFC 792).
 const QUOTED_BYTES_MIN: usize = 8;
@@ -125,7 +125,13 @@ pub fn emit(kind: u8, code: u8, rest: [u8; 4], body: &[u8]) -> Vec<u8> {
 }
 
 /// An IP packet with an error of this type and code, which tells the sender of `packet` about it. `from` has its IP version.
-pub fn error_about(datagram: &Datagram, packet: &[u8], from: IpAddr, (kind, code): (u8, u8), rest: [u8; 4]) -> Vec<u8> {
+pub(crate) fn error_about(
+    datagram: &Datagram,
+    packet: &[u8],
+    from: IpAddr,
+    (kind, code): (u8, u8),
+    rest: [u8; 4],
+) -> Vec<u8> {
     let quoted = |bytes_max: usize| &packet[..datagram.len.min(bytes_max)];
     match (from, datagram.source) {
         (IpAddr::V6(from), IpAddr::V6(to)) => {

@@ -8,13 +8,13 @@ use super::{Payload, checksum, ipv6};
 use crate::{DropReason, Revision};
 
 /// Message types (RFC 4443).
-pub const UNREACHABLE: u8 = 1;
+pub(crate) const UNREACHABLE: u8 = 1;
 /// See [`UNREACHABLE`].
-pub const PACKET_TOO_BIG: u8 = 2;
+pub(crate) const PACKET_TOO_BIG: u8 = 2;
 /// See [`UNREACHABLE`].
-pub const TIME_EXCEEDED: u8 = 3;
+pub(crate) const TIME_EXCEEDED: u8 = 3;
 /// See [`UNREACHABLE`].
-pub const PARAMETER_PROBLEM: u8 = 4;
+pub(crate) const PARAMETER_PROBLEM: u8 = 4;
 /// See [`UNREACHABLE`].
 pub const ECHO_REQUEST: u8 = 128;
 /// See [`UNREACHABLE`].

@@ -11,13 +11,13 @@ use crate::DropReason;
 /// A header without options.
 pub const HEADER_BYTES: usize = 20;
 /// Offsets of the fields that are rewritten.
-pub const TTL_AT: usize = 8;
+pub(crate) const TTL_AT: usize = 8;
 /// See [`TTL_AT`].
-pub const CHECKSUM_AT: usize = 10;
+pub(crate) const CHECKSUM_AT: usize = 10;
 /// See [`TTL_AT`].
-pub const SOURCE_AT: usize = 12;
+pub(crate) const SOURCE_AT: usize = 12;
 /// See [`TTL_AT`].
-pub const DESTINATION_AT: usize = 16;
+pub(crate) const DESTINATION_AT: usize = 16;
 
 /// Protocol numbers (IANA).
 pub const ICMP: u8 = 1;
@@ -56,7 +56,7 @@ impl Header {
     }
 
     /// Reads the header of a packet that may be cut off behind it, as an ICMP error quotes it.
-    pub fn parse_quoted(bytes: &[u8]) -> Result<Self, DropReason> {
+    pub(crate) fn parse_quoted(bytes: &[u8]) -> Result<Self, DropReason> {
         if bytes.first().is_some_and(|first| first >> 4 != 4) {
             return Err(DropReason::NotIp);
         }

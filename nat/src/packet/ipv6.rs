@@ -15,9 +15,9 @@ use crate::DropReason;
 /// The header without extensions.
 pub const HEADER_BYTES: usize = 40;
 /// Offset of the hop limit.
-pub const HOP_LIMIT_AT: usize = 7;
+pub(crate) const HOP_LIMIT_AT: usize = 7;
 /// Offset of the source address. The destination follows it.
-pub const SOURCE_AT: usize = 8;
+pub(crate) const SOURCE_AT: usize = 8;
 
 /// Next header: ICMPv6 (IANA). TCP and UDP have the numbers of IPv4.
 pub const ICMP: u8 = 58;
@@ -32,7 +32,7 @@ const IS_FRAGMENT: u16 = 0xfff9;
 
 /// What the gateway's own packets begin with. Neighbour discovery takes no other value (RFC 4861 section 7.1), and nothing
 /// minds this one.
-pub const HOP_LIMIT: u8 = 255;
+pub(crate) const HOP_LIMIT: u8 = 255;
 
 /// The parts of a header that matter here.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,7 +64,7 @@ impl Header {
     }
 
     /// Reads the header of a packet that may be cut off behind it, as an ICMPv6 error quotes it.
-    pub fn parse_quoted(bytes: &[u8]) -> Result<Self, DropReason> {
+    pub(crate) fn parse_quoted(bytes: &[u8]) -> Result<Self, DropReason> {
         if bytes.first().is_some_and(|first| first >> 4 != 6) {
             return Err(DropReason::NotIp);
         }

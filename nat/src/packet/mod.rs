@@ -19,8 +19,8 @@ use fragment::Fragment;
 
 pub mod arp;
 pub mod bytes;
-pub mod checksum;
-pub mod dhcp;
+pub(crate) mod checksum;
+pub(crate) mod dhcp;
 pub mod ethernet;
 pub mod fragment;
 pub mod icmp;
@@ -28,7 +28,7 @@ pub mod icmpv6;
 pub mod ip;
 pub mod ipv4;
 pub mod ipv6;
-pub mod ndp;
+pub(crate) mod ndp;
 pub mod ntp;
 pub mod tcp;
 pub mod udp;
@@ -254,7 +254,7 @@ impl Datagram {
 
 /// Whether only the addresses of this IP protocol are translated. That holds for all but TCP, UDP, ICMP, and the
 /// extension headers of IPv6 that stand in front of these (hop-by-hop, routing, fragment, none, destination options).
-pub fn is_opaque(protocol: u8) -> bool {
+pub(crate) fn is_opaque(protocol: u8) -> bool {
     ![ipv4::TCP, ipv4::UDP, ipv4::ICMP, ipv6::ICMP, 0, 43, 44, 59, 60].contains(&protocol)
 }
 

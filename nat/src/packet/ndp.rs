@@ -7,26 +7,26 @@ use super::{checksum, icmpv6, ipv6};
 use crate::DropReason;
 
 /// Message types (RFC 4861 section 4).
-pub const ROUTER_SOLICITATION: u8 = 133;
+pub(crate) const ROUTER_SOLICITATION: u8 = 133;
 /// See [`ROUTER_SOLICITATION`].
-pub const ROUTER_ADVERTISEMENT: u8 = 134;
+pub(crate) const ROUTER_ADVERTISEMENT: u8 = 134;
 /// See [`ROUTER_SOLICITATION`].
-pub const NEIGHBOUR_SOLICITATION: u8 = 135;
+pub(crate) const NEIGHBOUR_SOLICITATION: u8 = 135;
 /// See [`ROUTER_SOLICITATION`].
-pub const NEIGHBOUR_ADVERTISEMENT: u8 = 136;
+pub(crate) const NEIGHBOUR_ADVERTISEMENT: u8 = 136;
 /// See [`ROUTER_SOLICITATION`].
-pub const REDIRECT: u8 = 137;
+pub(crate) const REDIRECT: u8 = 137;
 
 /// Option: the sender's station address.
-pub const SOURCE_STATION: u8 = 1;
+pub(crate) const SOURCE_STATION: u8 = 1;
 /// Option: the station address asked for.
-pub const TARGET_STATION: u8 = 2;
+pub(crate) const TARGET_STATION: u8 = 2;
 /// Option: a prefix, and what to do with it.
-pub const PREFIX: u8 = 3;
+pub(crate) const PREFIX: u8 = 3;
 /// Option: the link's MTU.
-pub const MTU: u8 = 5;
+pub(crate) const MTU: u8 = 5;
 /// Option: name servers (RFC 8106).
-pub const DNS: u8 = 25;
+pub(crate) const DNS: u8 = 25;
 
 /// A neighbour advertisement's flags: from a router, asked for, and to replace what was known.
 const FLAGS_ROUTER_OVERRIDE: u8 = 0xa0;
@@ -37,7 +37,7 @@ const FLAG_AUTONOMOUS: u8 = 0x40;
 
 /// What a station says.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Message {
+pub(crate) enum Message {
     /// Which routers are there?
     RouterSolicitation,
     /// Who has this address?
@@ -49,7 +49,7 @@ pub enum Message {
 impl Message {
     /// Reads the message of a packet; `None` if it is not neighbour discovery. Options are not looked at: they name the
     /// sender's station, which is known.
-    pub fn parse(header: &ipv6::Header, packet: &[u8]) -> Option<Result<Self, DropReason>> {
+    pub(crate) fn parse(header: &ipv6::Header, packet: &[u8]) -> Option<Result<Self, DropReason>> {
         let message = &packet[header.header_len..header.len];
         let &kind = message.first()?;
         if header.protocol != ipv6::ICMP || header.fragment || !(ROUTER_SOLICITATION..=REDIRECT).contains(&kind) {
@@ -77,7 +77,7 @@ impl Message {
 }
 
 /// A packet from the router `from` that says: this address is mine, and I am `station`.
-pub fn neighbour_advertisement(from: Ipv6Addr, to: Ipv6Addr, station: [u8; 6]) -> Vec<u8> {
+pub(crate) fn neighbour_advertisement(from: Ipv6Addr, to: Ipv6Addr, station: [u8; 6]) -> Vec<u8> {
     let solicited = if to.is_multicast() { 0 } else { FLAG_SOLICITED };
     let mut body = from.octets().to_vec();
     put_option(&mut body, TARGET_STATION, &station);
@@ -88,7 +88,7 @@ pub fn neighbour_advertisement(from: Ipv6Addr, to: Ipv6Addr, station: [u8; 6]) -
 
 /// What a router tells its link.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RouterAdvertisement<'a> {
+pub(crate) struct RouterAdvertisement<'a> {
     /// All of it holds for so long, in seconds.
     pub lifetime_s: u16,
     /// But addresses of the prefix are chosen for new connections only for so long.
@@ -105,7 +105,7 @@ pub struct RouterAdvertisement<'a> {
 
 impl RouterAdvertisement<'_> {
     /// The packet from the router `from`.
-    pub fn emit(&self, from: Ipv6Addr, to: Ipv6Addr) -> Vec<u8> {
+    pub(crate) fn emit(&self, from: Ipv6Addr, to: Ipv6Addr) -> Vec<u8> {
         let [high, low] = self.lifetime_s.to_be_bytes();
         let lifetime = u32::from(self.lifetime_s).to_be_bytes();
         let preferred = self.preferred_s.to_be_bytes();

@@ -10,12 +10,12 @@ use super::{Datagram, Payload, Segment, bytes, ip, ipv4, ipv6};
 /// A header without options.
 const HEADER_BYTES: usize = 20;
 /// Offsets in the header.
-pub const SEQUENCE_AT: usize = 4;
+pub(crate) const SEQUENCE_AT: usize = 4;
 /// See [`SEQUENCE_AT`].
-pub const ACKNOWLEDGMENT_AT: usize = 8;
+pub(crate) const ACKNOWLEDGMENT_AT: usize = 8;
 const WINDOW_AT: usize = 14;
 /// See [`SEQUENCE_AT`].
-pub const CHECKSUM_AT: usize = 16;
+pub(crate) const CHECKSUM_AT: usize = 16;
 /// A header's length in 32-bit words, as the first half of byte 12.
 const WORDS: u8 = 5 << 4;
 const SYN: u8 = 0x02;
@@ -83,7 +83,7 @@ impl Made {
 }
 
 /// What a SYN says of the segments that its sender takes; `None`: nothing.
-pub fn mss_of(packet: &[u8], datagram: &Datagram) -> Option<u16> {
+pub(crate) fn mss_of(packet: &[u8], datagram: &Datagram) -> Option<u16> {
     let header = TcpHeaderSlice::from_slice(&packet[datagram.header_len..datagram.len]).ok()?;
     header.options_iterator().find_map(|option| match option {
         Ok(TcpOptionElement::MaximumSegmentSize(mss)) => Some(mss),
@@ -92,7 +92,7 @@ pub fn mss_of(packet: &[u8], datagram: &Datagram) -> Option<u16> {
 }
 
 /// Lowers the maximum segment size of a SYN to what fits into packets of `mtu_bytes` (RFC 6691). Other packets stay as they are.
-pub fn clamp_mss(packet: &mut [u8], datagram: &Datagram, mtu_bytes: u16) {
+pub(crate) fn clamp_mss(packet: &mut [u8], datagram: &Datagram, mtu_bytes: u16) {
     if !matches!(datagram.payload, Payload::Tcp(Segment { syn: true, .. })) || datagram.is_large_segment() {
         return;
     }
@@ -117,7 +117,7 @@ pub fn clamp_mss(packet: &mut [u8], datagram: &Datagram, mtu_bytes: u16) {
 }
 
 /// The payload that fits into a packet of `mtu_bytes` in the IP version of `address`.
-pub fn mss_for(address: IpAddr, mtu_bytes: u16) -> u16 {
+pub(crate) fn mss_for(address: IpAddr, mtu_bytes: u16) -> u16 {
     let ip = if address.is_ipv6() {
         ipv6::HEADER_BYTES
     } else {
@@ -127,7 +127,7 @@ pub fn mss_for(address: IpAddr, mtu_bytes: u16) -> u16 {
 }
 
 /// The length of a packet on the wire: for a large segment that of its parts.
-pub fn wire_bytes(packet: &[u8], datagram: &Datagram) -> usize {
+pub(crate) fn wire_bytes(packet: &[u8], datagram: &Datagram) -> usize {
     match datagram.is_large_segment() {
         true => {
             let part_bytes = bytes::word(packet, datagram.header_len + CHECKSUM_AT);
@@ -143,7 +143,7 @@ fn header_bytes(packet: &[u8], datagram: &Datagram) -> usize {
 }
 
 /// The window field of a TCP packet.
-pub fn window_of(packet: &[u8], datagram: &Datagram) -> u16 {
+pub(crate) fn window_of(packet: &[u8], datagram: &Datagram) -> u16 {
     bytes::word(packet, datagram.header_len + WINDOW_AT)
 }
 

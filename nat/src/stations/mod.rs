@@ -15,7 +15,7 @@ use crate::packet::ethernet::{Frame, is_group};
 use reports::Membership;
 
 /// Of each of its tables. The MAC address that was silent for longest makes room, and otherwise the first entry.
-pub const ENTRIES_MAX: usize = 1024;
+pub(crate) const ENTRIES_MAX: usize = 1024;
 /// A switch forgets a MAC address after this time (IEEE 802.1Q 8.8.3), in seconds. The address may be elsewhere by then.
 const AGEING_S: u64 = 300;
 

@@ -14,7 +14,7 @@ const UDP_CHECKSUM_AT: usize = 6;
 const LIKE_UDP: [u8; 2] = [33, 136];
 
 /// Gives the packet the addresses and ports of `new`. `old` is what it carries, of the same transport.
-pub fn replace(packet: &mut [u8], datagram: &Datagram, old: &Tuple, new: &Tuple) {
+pub(super) fn replace(packet: &mut [u8], datagram: &Datagram, old: &Tuple, new: &Tuple) {
     if old == new {
         return;
     }
@@ -31,7 +31,7 @@ pub fn replace(packet: &mut [u8], datagram: &Datagram, old: &Tuple, new: &Tuple)
 /// Gives the packet that an ICMP error quotes the addresses and ports of `new`, and the error the addresses of `outer`.
 /// The checksum of an ICMP error has been checked on reading, so that it can be computed anew (RFC 5508 REQ-4, REQ-5). That of an
 /// ICMPv6 error is repaired.
-pub fn replace_quoted(packet: &mut [u8], datagram: &Datagram, outer: &Tuple, quoted: &Quoted, new: &Tuple) {
+pub(crate) fn replace_quoted(packet: &mut [u8], datagram: &Datagram, outer: &Tuple, quoted: &Quoted, new: &Tuple) {
     if quoted.tuple == *new {
         return;
     }
@@ -59,12 +59,12 @@ pub fn replace_quoted(packet: &mut [u8], datagram: &Datagram, outer: &Tuple, quo
 }
 
 /// One hop less.
-pub fn decrement_ttl(packet: &mut [u8], datagram: &Datagram) {
+pub(crate) fn decrement_ttl(packet: &mut [u8], datagram: &Datagram) {
     set_ttl(packet, datagram.source, datagram.ttl - 1);
 }
 
 /// Undoes [`decrement_ttl`] for a packet that was read afterwards: one that turns back passes the router only once.
-pub fn restore_ttl(packet: &mut [u8], datagram: &mut Datagram) {
+pub(crate) fn restore_ttl(packet: &mut [u8], datagram: &mut Datagram) {
     datagram.ttl += 1;
     set_ttl(packet, datagram.source, datagram.ttl);
 }
@@ -82,7 +82,7 @@ fn set_ttl(packet: &mut [u8], source: IpAddr, ttl: u8) {
 }
 
 /// Writes source and destination into an IP header of their version. Returns the change of the pseudo header.
-pub fn replace_addresses(header: &mut [u8], new: (IpAddr, IpAddr)) -> Change {
+pub(crate) fn replace_addresses(header: &mut [u8], new: (IpAddr, IpAddr)) -> Change {
     match new {
         (IpAddr::V4(source), IpAddr::V4(destination)) => {
             let change = overwrite(

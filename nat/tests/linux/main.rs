@@ -10,6 +10,7 @@
 //! `network` has the addresses and rules, `wire` the packet formats. `QUORATE_SEEDS=n` runs so many seeds, and `SEED=n`
 //! only that one. The test needs root, `ip` and `nft`. Timeouts and full tables are not compared: Linux runs on real time.
 
+#![allow(unreachable_pub)] // a test program has no interface
 #![allow(
     clippy::disallowed_methods,
     reason = "the crate is pure, but this test reads its settings from the environment"

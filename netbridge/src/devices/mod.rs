@@ -1,7 +1,5 @@
 //! Ports without a kernel, for tests and simulations.
 
-mod faulty;
 mod loopback;
 
-pub use faulty::{Faults, Faulty};
-pub use loopback::{Loopback, pair};
+pub use loopback::pair;

@@ -16,10 +16,10 @@ use crate::mac::Mac;
 use crate::tso::HEADER_BYTES;
 
 /// Longest interface name in bytes, without the terminating zero (IFNAMSIZ - 1).
-pub const NAME_BYTES_MAX: usize = libc::IFNAMSIZ - 1;
+pub(super) const NAME_BYTES_MAX: usize = libc::IFNAMSIZ - 1;
 
 /// The kernel's driver of TAPs.
-pub const DRIVER: &str = "/dev/net/tun";
+pub(crate) const DRIVER: &str = "/dev/net/tun";
 
 /// linux/if_tun.h, Linux 6.2; older kernels ignore it.
 const IFF_NO_CARRIER: libc::c_int = 0x40;
@@ -96,11 +96,11 @@ fn socket(family: libc::c_int, kind: libc::c_int, protocol: libc::c_int) -> io::
 
 /// The socket through which interfaces are asked by name; bound to the namespace of the thread that made it.
 #[derive(Debug)]
-pub struct Control(OwnedFd);
+pub(crate) struct Control(OwnedFd);
 
 impl Control {
     /// Opens the socket.
-    pub fn new() -> io::Result<Self> {
+    pub(crate) fn new() -> io::Result<Self> {
         socket(libc::AF_INET, libc::SOCK_DGRAM, 0).map(Control)
     }
 
@@ -111,12 +111,12 @@ impl Control {
     }
 
     /// The interface's flags (IFF_UP, IFF_RUNNING, ...).
-    pub fn flags(&self, name: &str) -> io::Result<u16> {
+    pub(crate) fn flags(&self, name: &str) -> io::Result<u16> {
         Ok(self.get(name, libc::SIOCGIFFLAGS as libc::Ioctl)?.u16())
     }
 
     /// Sets IFF_UP.
-    pub fn bring_up(&self, name: &str) -> io::Result<()> {
+    pub(crate) fn bring_up(&self, name: &str) -> io::Result<()> {
         let mut change = self.get(name, libc::SIOCGIFFLAGS as libc::Ioctl)?;
         let flags = change.u16();
         if flags & libc::IFF_UP as u16 != 0 {
@@ -127,29 +127,29 @@ impl Control {
     }
 
     /// The interface's index.
-    pub fn index(&self, name: &str) -> io::Result<u32> {
+    pub(crate) fn index(&self, name: &str) -> io::Result<u32> {
         Ok(self.get(name, libc::SIOCGIFINDEX as libc::Ioctl)?.u32())
     }
 
     /// Whether the interface has an IPv4 address.
-    pub fn has_address(&self, name: &str) -> bool {
+    pub(crate) fn has_address(&self, name: &str) -> bool {
         self.get(name, libc::SIOCGIFADDR as libc::Ioctl).is_ok()
     }
 
     /// Largest packet in bytes.
-    pub fn mtu_bytes(&self, name: &str) -> io::Result<u32> {
+    pub(crate) fn mtu_bytes(&self, name: &str) -> io::Result<u32> {
         Ok(self.get(name, libc::SIOCGIFMTU as libc::Ioctl)?.u32())
     }
 
     /// Sets the largest packet.
-    pub fn set_mtu_bytes(&self, name: &str, mtu_bytes: u32) -> io::Result<()> {
+    pub(crate) fn set_mtu_bytes(&self, name: &str, mtu_bytes: u32) -> io::Result<()> {
         let mut change = Request::new(name)?;
         change.set_u32(mtu_bytes);
         request(self.0.as_fd(), libc::SIOCSIFMTU as libc::Ioctl, &mut change)
     }
 
     /// The station address, or None for an interface that is not Ethernet (a TUN).
-    pub fn mac(&self, name: &str) -> io::Result<Option<Mac>> {
+    pub(crate) fn mac(&self, name: &str) -> io::Result<Option<Mac>> {
         let answer = self.get(name, libc::SIOCGIFHWADDR as libc::Ioctl)?;
         if answer.u16() != libc::ARPHRD_ETHER {
             return Ok(None);
@@ -160,7 +160,7 @@ impl Control {
     }
 
     /// The link as its driver sees it at this moment. EOPNOTSUPP if the driver does not tell.
-    pub fn ethtool_link(&self, name: &str) -> io::Result<bool> {
+    pub(crate) fn ethtool_link(&self, name: &str) -> io::Result<bool> {
         let mut value = [ETHTOOL_GLINK, 0u32];
         // SAFETY: ETHTOOL_GLINK reads and writes one struct ethtool_value, two u32; `value` is that.
         unsafe { self.ethtool(name, value.as_mut_ptr().cast())? };
@@ -168,7 +168,7 @@ impl Control {
     }
 
     /// Names of the driver and of the bus: ("tun", "tap") for a TAP, ("tun", "tun") for a TUN.
-    pub fn driver(&self, name: &str) -> io::Result<(String, String)> {
+    pub(crate) fn driver(&self, name: &str) -> io::Result<(String, String)> {
         #[repr(C, align(8))]
         struct Info([u8; DRVINFO_BYTES]);
         let mut info = Info([0; DRVINFO_BYTES]);
@@ -202,14 +202,14 @@ impl Control {
 }
 
 /// Takes the descriptor out of tun-tap's interface, as one that closes itself and can be borrowed safely.
-pub fn into_file(interface: tun_tap::Iface) -> File {
+pub(crate) fn into_file(interface: tun_tap::Iface) -> File {
     // SAFETY: into_raw_fd gives up the only ownership of an open descriptor.
     unsafe { File::from_raw_fd(interface.into_raw_fd()) }
 }
 
 /// Attaches as tun-tap does, non-blocking, but leaves the carrier down unless it is wanted. With `headers`, each frame stands
 /// behind a `struct virtio_net_hdr`.
-pub fn attach(name: &str, carrier: bool, headers: bool) -> io::Result<File> {
+pub(super) fn attach(name: &str, carrier: bool, headers: bool) -> io::Result<File> {
     let file = OpenOptions::new()
         .read(true)
         .write(true)
@@ -229,7 +229,7 @@ pub fn attach(name: &str, carrier: bool, headers: bool) -> io::Result<File> {
 }
 
 /// Present name and flags (IFF_PERSIST, ...) of an attached device: it may have been renamed since.
-pub fn attached(tap: BorrowedFd<'_>) -> io::Result<(String, u16)> {
+pub(super) fn attached(tap: BorrowedFd<'_>) -> io::Result<(String, u16)> {
     let mut answer = Request {
         name: [0; libc::IFNAMSIZ],
         data: [0; IFREQ_DATA_BYTES],
@@ -240,7 +240,7 @@ pub fn attached(tap: BorrowedFd<'_>) -> io::Result<(String, u16)> {
 }
 
 /// Whether a device that is open is gone (POLLERR); what may be read stays.
-pub fn has_failed(tap: BorrowedFd<'_>) -> bool {
+pub(super) fn has_failed(tap: BorrowedFd<'_>) -> bool {
     let mut poll = libc::pollfd {
         fd: tap.as_raw_fd(),
         events: 0,
@@ -253,27 +253,27 @@ pub fn has_failed(tap: BorrowedFd<'_>) -> bool {
 
 /// Says what the kernel may hand over: large segments and frames without checksum, or only complete frames no larger than the
 /// MTU. A previous user of a persistent device may have agreed on something else.
-pub fn set_offloads(tap: BorrowedFd<'_>, large_segments: bool) -> io::Result<()> {
+pub(crate) fn set_offloads(tap: BorrowedFd<'_>, large_segments: bool) -> io::Result<()> {
     let flags = if large_segments { OFFLOADS } else { 0 };
     // SAFETY: TUNSETOFFLOAD takes its flags by value.
     check(unsafe { libc::ioctl(tap.as_raw_fd(), libc::TUNSETOFFLOAD, flags) })
 }
 
 /// Raises or drops the carrier (Linux 5.0). Older kernels answer EINVAL.
-pub fn set_carrier(tap: BorrowedFd<'_>, up: bool) -> io::Result<()> {
+pub(crate) fn set_carrier(tap: BorrowedFd<'_>, up: bool) -> io::Result<()> {
     let mut value = libc::c_int::from(up);
     // SAFETY: TUNSETCARRIER reads one int through the pointer.
     check(unsafe { libc::ioctl(tap.as_raw_fd(), libc::TUNSETCARRIER, &mut value as *mut libc::c_int) })
 }
 
 /// Moves the calling thread, and no other, into a network namespace.
-pub fn enter_network_namespace(namespace: BorrowedFd<'_>) -> io::Result<()> {
+pub(crate) fn enter_network_namespace(namespace: BorrowedFd<'_>) -> io::Result<()> {
     // SAFETY: no pointers; changes only which namespace this thread's new sockets belong to.
     check(unsafe { libc::setns(namespace.as_raw_fd(), libc::CLONE_NEWNET) })
 }
 
 /// A socket for rtnetlink(7). The kernel answers a request before the write returns, so a read never waits.
-pub fn route_socket() -> io::Result<File> {
+pub(crate) fn route_socket() -> io::Result<File> {
     socket(
         libc::AF_NETLINK,
         libc::SOCK_RAW | libc::SOCK_NONBLOCK,
@@ -283,7 +283,7 @@ pub fn route_socket() -> io::Result<File> {
 }
 
 /// A packet socket (packet(7)) for the ARP frames of the interface with this index.
-pub fn arp_socket(index: u32) -> io::Result<File> {
+pub(crate) fn arp_socket(index: u32) -> io::Result<File> {
     bind_packets(
         socket(libc::AF_PACKET, libc::SOCK_RAW | libc::SOCK_NONBLOCK, 0)?,
         index,
@@ -292,7 +292,7 @@ pub fn arp_socket(index: u32) -> io::Result<File> {
 }
 
 /// The same for neighbour solicitations and advertisements, whichever group they go to.
-pub fn discovery_socket(index: u32) -> io::Result<File> {
+pub(crate) fn discovery_socket(index: u32) -> io::Result<File> {
     let socket = filtered_socket(&mut [
         step(LOAD_BYTE, 14 + 6, 0, 0), // the next header
         step(EQUALS, 58, 0, 4),
@@ -314,7 +314,7 @@ pub fn discovery_socket(index: u32) -> io::Result<File> {
 }
 
 /// The same for the frames of this type that have these few `bytes`, each at its offset.
-pub fn matching_socket(index: u32, ethertype: u16, bytes: &[(u32, u8)]) -> io::Result<File> {
+pub(crate) fn matching_socket(index: u32, ethertype: u16, bytes: &[(u32, u8)]) -> io::Result<File> {
     let mut steps = Vec::new();
     for (offset, byte) in bytes {
         let (load, compare) = (step(LOAD_BYTE, *offset, 0, 0), step(EQUALS, u32::from(*byte), 1, 0));

@@ -1,5 +1,7 @@
 //! Real TAPs in network namespaces of their own. Need root; without it each test says "skipped: reason".
 
+#![allow(unreachable_pub)] // a test program has no interface
+
 mod bench;
 mod large_segments;
 mod without_capabilities;

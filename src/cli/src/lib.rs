@@ -60,7 +60,8 @@ use quorate_manage::install::{SETTINGS, check_restored, has_no_machine, of_machi
 use quorate_manage::moving::on_witness;
 use quorate_root::tap;
 
-pub use quorate_host::failure::{Exit, Failure};
+pub(crate) use quorate_host::failure::Exit;
+pub use quorate_host::failure::Failure;
 
 use quorate_guest::settings::{Config, ConfigError, read_node_key};
 use quorate_node::node::HANGS_AFTER;

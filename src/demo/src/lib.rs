@@ -18,7 +18,7 @@ mod office;
 pub mod postgres;
 mod relay;
 mod report;
-pub mod router;
+mod router;
 mod run;
 pub mod s3;
 mod services;

@@ -9,20 +9,20 @@ use indicatif::{ProgressBar, ProgressStyle};
 use super::cluster::Cluster;
 
 /// Tells the story to a person, or keeps quiet for `--json`.
-pub struct Story {
+pub(crate) struct Story {
     quiet: bool,
     start: Instant,
 }
 
 /// A step under way.
-pub struct Step<'a> {
+pub(crate) struct Step<'a> {
     story: &'a Story,
     spinner: ProgressBar,
 }
 
 impl Story {
     /// `quiet`: nothing but the final object.
-    pub fn new(quiet: bool) -> Story {
+    pub(crate) fn new(quiet: bool) -> Story {
         Story {
             quiet,
             start: Instant::now(),
@@ -30,14 +30,14 @@ impl Story {
     }
 
     /// A line, with the time.
-    pub fn say(&self, line: &str) {
+    pub(crate) fn say(&self, line: &str) {
         if !self.quiet {
             println!("[{:6.2} s] {line}", self.start.elapsed().as_secs_f64());
         }
     }
 
     /// Something begins that takes a while.
-    pub fn step(&self, what: &str) -> Step<'_> {
+    pub(crate) fn step(&self, what: &str) -> Step<'_> {
         let spinner = if self.quiet {
             ProgressBar::hidden()
         } else {
@@ -49,7 +49,7 @@ impl Story {
     }
 
     /// Something takes this long.
-    pub fn bar(&self, time: Duration) -> ProgressBar {
+    pub(crate) fn bar(&self, time: Duration) -> ProgressBar {
         let bar = if self.quiet {
             ProgressBar::hidden()
         } else {
@@ -60,7 +60,7 @@ impl Story {
     }
 
     /// The end: the object for `--json`, or the table and the last line.
-    pub fn finish(&self, json: &serde_json::Value, table: &impl fmt::Display, verdict: &str) {
+    pub(crate) fn finish(&self, json: &serde_json::Value, table: &impl fmt::Display, verdict: &str) {
         if self.quiet {
             println!("{json}");
         } else {
@@ -69,7 +69,7 @@ impl Story {
     }
 
     /// How to look around, until the user presses Enter; `example` runs on the client's host.
-    pub fn keep(&self, cluster: &Cluster, example: &str) {
+    pub(crate) fn keep(&self, cluster: &Cluster, example: &str) {
         let program = std::env::current_exe().unwrap_or_else(|_| "quorate".into());
         let program = program.display();
         eprintln!("\nThe nodes keep running. In another terminal:");
@@ -95,12 +95,12 @@ impl Story {
 
 impl Step<'_> {
     /// How far it is.
-    pub fn set_message(&self, message: String) {
+    pub(crate) fn set_message(&self, message: String) {
         self.spinner.set_message(message);
     }
 
     /// It is done.
-    pub fn done(self, what: &str) {
+    pub(crate) fn done(self, what: &str) {
         self.spinner.finish_and_clear();
         self.story.say(what);
     }

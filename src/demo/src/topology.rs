@@ -46,7 +46,7 @@ pub const PEERS: &str = "peers";
 /// The bridge that joins the TAPs and the client in mode `l2`.
 pub const SEGMENT: &str = "seg0";
 /// The client's address there: in the network the guest is in when no DHCP server answers it.
-pub const SEGMENT_CLIENT: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 9);
+pub(crate) const SEGMENT_CLIENT: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 9);
 /// Where `ip netns` keeps its names.
 const NAMES: &str = "/run/netns";
 
@@ -158,7 +158,7 @@ impl Topology {
 
     /// Whether the namespaces belong to a user namespace of an ordinary user.
     #[must_use]
-    pub fn rootless(&self) -> bool {
+    pub(crate) fn rootless(&self) -> bool {
         // The kernel shows the identity as "0 0 4294967295" outside of user namespaces.
         std::fs::read_to_string("/proc/self/uid_map").is_ok_and(|map| map.split_whitespace().nth(2) == Some("1"))
     }
@@ -167,7 +167,7 @@ impl Topology {
     ///
     /// # Errors
     /// A command failed.
-    pub fn route_own_addresses(&self) -> Result<(), TopologyError> {
+    pub(crate) fn route_own_addresses(&self) -> Result<(), TopologyError> {
         (0..self.nodes).try_for_each(|index| {
             let (to, via) = (format!("{}/32", own_address(index)), uplink_address(index).to_string());
             ip(&["-n", "router", "route", "add", &to, "via", &via])?;
@@ -211,7 +211,7 @@ impl Topology {
     ///
     /// # Errors
     /// A command failed.
-    pub fn add_door(&self, number: usize) -> Result<(), TopologyError> {
+    pub(crate) fn add_door(&self, number: usize) -> Result<(), TopologyError> {
         // Answers that other nodes send for their clients go nowhere.
         ip(&[
             "-n",
@@ -228,7 +228,7 @@ impl Topology {
     ///
     /// # Errors
     /// A command failed.
-    pub fn plug_door(&self, number: usize, index: usize) -> Result<(), TopologyError> {
+    pub(crate) fn plug_door(&self, number: usize, index: usize) -> Result<(), TopologyError> {
         let (name, port) = (door(number), format!("d{number}"));
         let _ = ip(&["-n", &name, "link", "del", "c0"]); // the first time there is none
         let (own, gateway) = (format!("10.2.{number}.2/24"), format!("10.2.{number}.1"));
@@ -275,7 +275,7 @@ impl Topology {
     ///
     /// # Errors
     /// A command failed.
-    pub fn tap_peer_link(&self, index: usize) -> Result<Tap, TopologyError> {
+    pub(crate) fn tap_peer_link(&self, index: usize) -> Result<Tap, TopologyError> {
         let (name, address) = (node(index), format!("{}/24", peer_address(index)));
         ip(&["-n", &name, "link", "del", "m0"])?;
         let options = netbridge::tap::Options {

@@ -102,7 +102,7 @@ impl Transcript {
 
     /// Longest time in which the guest acknowledged no byte, although the client had sent some, that ended after `from`.
     #[must_use]
-    pub fn longest_silence(&self, from: Option<Instant>) -> Duration {
+    pub(crate) fn longest_silence(&self, from: Option<Instant>) -> Duration {
         let silences = self.said.iter().filter_map(|(at, said)| match said {
             Said::Silent { ms } if from.is_none_or(|from| *at >= from) => Some(*ms),
             _ => None,
@@ -112,7 +112,7 @@ impl Transcript {
 
     /// Median and 99th percentile of the transactions acknowledged before `until`, in milliseconds.
     #[must_use]
-    pub fn times_ms(&self, until: Option<Instant>) -> Option<(f64, f64)> {
+    pub(crate) fn times_ms(&self, until: Option<Instant>) -> Option<(f64, f64)> {
         let counted = self.done().filter(|(at, _)| until.is_none_or(|until| *at < until));
         let mut times: Vec<f64> = counted.map(|(_, ms)| ms).collect();
         times.sort_unstable_by(f64::total_cmp);

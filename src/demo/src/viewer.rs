@@ -93,7 +93,7 @@ impl Viewer {
     ///
     /// # Errors
     /// The connection fails, or the update is malformed.
-    pub fn refresh(&mut self) -> io::Result<&[u8]> {
+    pub(crate) fn refresh(&mut self) -> io::Result<&[u8]> {
         self.request(false)?;
         Ok(&self.pixels)
     }

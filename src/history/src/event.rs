@@ -221,7 +221,7 @@ impl Event {
         }
     }
 
-    pub fn is_condition(&self) -> bool {
+    pub(crate) fn is_condition(&self) -> bool {
         self.kinds().1.is_some()
     }
 
@@ -274,7 +274,7 @@ impl Event {
     }
 
     /// Whether only a node that follows the log can see this condition.
-    pub fn is_inside_guest(&self) -> bool {
+    pub(crate) fn is_inside_guest(&self) -> bool {
         matches!(
             self,
             Event::GuestDown | Event::ServiceDown { .. } | Event::GuestClock { .. }

@@ -45,7 +45,7 @@ pub(crate) struct Alarms<'a> {
 }
 
 impl<'a> Alarms<'a> {
-    pub fn of(history: &'a History, grace: u64, now: u64) -> Alarms<'a> {
+    pub(crate) fn of(history: &'a History, grace: u64, now: u64) -> Alarms<'a> {
         let is_recent = |it: &&Record| {
             it.end().is_none_or(|end| end + OWED + grace >= now) || it.told.values().any(|told| !told.is_over)
         };
@@ -85,7 +85,7 @@ impl<'a> Alarms<'a> {
     }
 
     /// Those that are worth a message by themselves.
-    pub fn ripe(&self) -> impl Iterator<Item = &'a Record> {
+    pub(crate) fn ripe(&self) -> impl Iterator<Item = &'a Record> {
         self.records.iter().copied().filter(|it| self.is_ripe(it))
     }
 
@@ -121,7 +121,7 @@ impl<'a> Alarms<'a> {
 
     /// What host `me` would send to the target with this `id`. One fault can cause several incidents, so those that begin or end soon
     /// after each other share a message.
-    pub fn message(&self, id: u64, me: &Text) -> Option<Message> {
+    pub(crate) fn message(&self, id: u64, me: &Text) -> Option<Message> {
         let mut due = self.due(id, me);
         let mut message = Message::new(due.values().map(|it| it.0).min()?);
         let soon = Alarms {

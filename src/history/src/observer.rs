@@ -75,12 +75,12 @@ struct Difference {
 }
 
 impl Observer {
-    pub fn is_settled(&self, mono: u64) -> bool {
+    pub(crate) fn is_settled(&self, mono: u64) -> bool {
         self.differences.values().all(|it| mono > it.since + 2 * STEADY)
     }
 
     /// The records that make `history` agree with what is `seen`, as far as this host `decides` that.
-    pub fn compare(
+    pub(crate) fn compare(
         &mut self,
         history: &History,
         seen: &[Key],

@@ -80,17 +80,6 @@ impl Settings {
             .flat_map(|(name, it)| it.1.as_ref().map(|(id, target)| (name, *id, target)))
     }
 
-    /// The same without the targets that release 0.4.0 cannot read.
-    #[must_use]
-    pub fn in_first_format(&self) -> Settings {
-        let is_later = |target: &Target| matches!(target, Target::Webhook { format, .. } if *format > Format::Slack);
-        let mut first = self.clone();
-        first
-            .targets
-            .retain(|_, (_, it)| !it.as_ref().is_some_and(|it| is_later(&it.1)));
-        first
-    }
-
     /// For how long planned work is no incident.
     pub fn grace_ms(&self) -> u64 {
         self.grace_ms.1.unwrap_or(GRACE).min(TIME_MAX)

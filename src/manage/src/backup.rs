@@ -34,7 +34,7 @@ pub struct Gathered {
 }
 
 /// What a backup has of the settings in `file`.
-pub fn gather(file: &Path, config: &Config) -> Result<Gathered, Failure> {
+pub(crate) fn gather(file: &Path, config: &Config) -> Result<Gathered, Failure> {
     let host = Files::read(file)?;
     if let Some(error) = host
         .check_believed(&config.shared)

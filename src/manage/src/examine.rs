@@ -30,7 +30,7 @@ use probes::{Disk, Processor};
 /// With less memory beside the guest's, a node cannot start.
 const NODE_MEMORY_MIB_MIN: u64 = 200;
 /// Settings and sockets need little.
-pub const NODE_DISK_MIB_MIN: u64 = 50;
+pub(crate) const NODE_DISK_MIB_MIN: u64 = 50;
 /// etcd allocates two files of 64 MB for its log, and a host counts only with 256 MiB free.
 const MEMBER_DISK_MIB_MIN: u64 = 400;
 /// Those two files.
@@ -289,7 +289,7 @@ fn judge_memory(job: Job<'_>, free_mib: Option<u64>) -> Finding {
 }
 
 /// What is wrong with the file system of `state_dir`, as far as its type tells.
-pub fn file_system(state_dir: &Path) -> Option<Finding> {
+pub(crate) fn file_system(state_dir: &Path) -> Option<Finding> {
     let file_system = FileSystem::at(state_dir)?;
     let (flaw, remedy) = flaw_of(&file_system)?;
     Some(Finding::new(

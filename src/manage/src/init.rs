@@ -1,6 +1,6 @@
 //! `quorate init` and `quorate join`: from nothing to a node of a new machine.
 
-pub mod built_in;
+pub(crate) mod built_in;
 pub mod guest;
 pub mod network;
 mod processor;

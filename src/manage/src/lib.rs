@@ -22,7 +22,7 @@ pub mod install;
 pub mod migrate;
 pub mod moving;
 pub mod neighbours;
-pub mod node_files;
+mod node_files;
 pub mod operator;
 pub mod recover;
 pub mod rekey;

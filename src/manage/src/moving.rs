@@ -26,7 +26,8 @@ use crate::report::progress;
 use crate::waiting::{poll, runtime};
 use target::Target;
 
-pub use finish::{Finished, finish, if_interrupted, on_witness, store_of};
+pub(crate) use finish::if_interrupted;
+pub use finish::{Finished, finish, on_witness, store_of};
 
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// A node follows another command's move within this time.

@@ -42,7 +42,7 @@ pub(crate) struct Claims {
 }
 
 impl Claims {
-    pub fn of(site: &Site) -> Claims {
+    pub(crate) fn of(site: &Site) -> Claims {
         let mut claims = site
             .node
             .as_ref()
@@ -73,7 +73,7 @@ impl Claims {
     }
 
     /// Of a node at `peer`, and of its member.
-    pub fn of_host(peer: SocketAddr) -> Claims {
+    pub(crate) fn of_host(peer: SocketAddr) -> Claims {
         let mut claims = Claims {
             guest: Vec::new(),
             ports: vec![peer],

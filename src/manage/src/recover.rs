@@ -33,7 +33,7 @@ use crate::waiting::runtime;
 /// What to do about a database that lacks entries.
 pub const ADVICE: &str = "`quorate db recover` writes them into the database; docs/how-to/recovery.md explains it";
 /// What to do if no node sends the blocks of the newest checkpoint.
-pub const NO_BLOCKS: &str = "start the other nodes; if they are lost, stop all nodes, and run `quorate db recover --replace` on a host that has a copy";
+pub(crate) const NO_BLOCKS: &str = "start the other nodes; if they are lost, stop all nodes, and run `quorate db recover --replace` on a host that has a copy";
 /// A node whose heartbeat is younger still runs.
 pub(super) const RUNS_MS: u64 = 10_000;
 /// How long the database of the settings is tried when another one is named: it is probably gone.

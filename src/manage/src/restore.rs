@@ -184,7 +184,7 @@ fn choose(arguments: &Restore, backups: &Backups) -> Result<(String, Manifest, O
 }
 
 /// Checks that the backup called `name` has the settings that a restore needs, and a guest that a node would load.
-pub fn prove(backups: &Backups, name: &str) -> Result<(), BackupError> {
+pub(crate) fn prove(backups: &Backups, name: &str) -> Result<(), BackupError> {
     let manifest = backups.manifest(name)?;
     let cluster = settings(backups, &manifest, &manifest.machine).and_then(|settings| original(&settings));
     let unusable = |failure: Failure| BackupError::Damaged {

@@ -20,7 +20,7 @@ pub(crate) const MEMBER: Service = ("quorate-store", "store");
 pub(crate) const RECORDER: Service = ("quorate-recorder", "recorder");
 
 /// A sound node may exit once or twice in a row, to run with other settings or as another version.
-pub const RESTARTS_MAX: u32 = 2;
+pub(crate) const RESTARTS_MAX: u32 = 2;
 
 pub(super) fn has_systemd() -> bool {
     Path::new("/run/systemd/system").is_dir()
@@ -89,7 +89,7 @@ pub(super) fn start_services(machine: &str, services: &[Service], no_start: bool
 }
 
 /// Whether the package's services run with the settings in `file`.
-pub fn is_packaged(file: &Path) -> bool {
+pub(crate) fn is_packaged(file: &Path) -> bool {
     has_systemd() && file.canonicalize().is_ok_and(|file| file.starts_with(SETTINGS))
 }
 

@@ -46,7 +46,7 @@ impl Rank {
 
     /// Whether both are different stores, and neither was recovered from the other.
     #[must_use]
-    pub fn is_sibling(self, other: Rank) -> bool {
+    pub(crate) fn is_sibling(self, other: Rank) -> bool {
         self.level == other.level && self.generation != other.generation
     }
 

@@ -218,7 +218,7 @@ fn in_words(hosts: &[Standing], spare_hosts: i64) -> String {
 
 /// Whether the built-in store of these `hosts` has a quorum and an archive.
 #[must_use]
-pub fn has_store(hosts: &[Standing]) -> bool {
+pub(crate) fn has_store(hosts: &[Standing]) -> bool {
     !VOTES.is_out(hosts) && !ARCHIVES.is_out(hosts)
 }
 
@@ -226,7 +226,7 @@ pub fn has_store(hosts: &[Standing]) -> bool {
 ///
 /// # Errors
 /// What is wrong with the hosts that it would need.
-pub fn may_leave(hosts: &[Standing], name: &str) -> Result<(), Vec<String>> {
+pub(crate) fn may_leave(hosts: &[Standing], name: &str) -> Result<(), Vec<String>> {
     let (leaving, others): (Vec<Standing>, Vec<Standing>) = hosts.iter().cloned().partition(|it| it.name == name);
     let lacks = |need: &Need| {
         let takes_one = leaving.iter().any(|it| (need.part)(it).is_some());

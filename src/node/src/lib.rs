@@ -8,7 +8,7 @@ pub mod admin;
 mod failures;
 pub mod lan;
 pub mod load;
-pub mod metrics;
+mod metrics;
 pub mod node;
 pub mod peers;
 pub mod screen;

@@ -1,7 +1,6 @@
 //! What the status shows of the hosts' [health](quorate_membership::health), and of their writes.
 
 use quorate_host::writes::Rate;
-pub use quorate_membership::health::Part;
 use quorate_membership::health::{Fitness, HostHealth, Part, Vitals, judge_alone};
 use quorate_membership::report::HostReport;
 use quorate_membership::survey::excuse;

@@ -42,15 +42,15 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    pub fn site(&self) -> Rc<Site> {
+    pub(crate) fn site(&self) -> Rc<Site> {
         Rc::clone(&self.site.borrow())
     }
 
-    pub fn hosts(&self) -> Rc<Hosts> {
+    pub(crate) fn hosts(&self) -> Rc<Hosts> {
         Rc::clone(&self.hosts.borrow())
     }
 
-    pub fn others(&self) -> Vec<String> {
+    pub(crate) fn others(&self) -> Vec<String> {
         self.hosts()
             .names
             .iter()
@@ -63,7 +63,7 @@ impl Shared {
         wall_ms.saturating_sub_signed(self.ahead_ms.get())
     }
 
-    pub fn now(&self) -> Now {
+    pub(crate) fn now(&self) -> Now {
         Now {
             mono: mono_ns() / 1_000_000,
             real: self.corrected(wall_ns() / 1_000_000),
@@ -71,7 +71,7 @@ impl Shared {
     }
 
     /// What `act` changes is saved, and told to the other hosts.
-    pub fn with<T>(&self, act: impl FnOnce(&mut Recorder, Now) -> T) -> T {
+    pub(crate) fn with<T>(&self, act: impl FnOnce(&mut Recorder, Now) -> T) -> T {
         let mut recorder = self.recorder.borrow_mut();
         let result = act(&mut recorder, self.now());
         self.digest
@@ -79,7 +79,7 @@ impl Shared {
         result
     }
 
-    pub fn set_clock(&self, ahead_ms: i64) {
+    pub(crate) fn set_clock(&self, ahead_ms: i64) {
         self.ahead_ms.set(ahead_ms);
         self.early
             .take()
@@ -89,7 +89,7 @@ impl Shared {
     }
 
     /// Its times are by this host's clock.
-    pub fn note(&self, mut record: Record) {
+    pub(crate) fn note(&self, mut record: Record) {
         if let Some(early) = self.early.borrow_mut().as_mut().filter(|it| it.len() < EARLY_MAX) {
             return early.push(record);
         }
@@ -100,7 +100,7 @@ impl Shared {
         self.with(|recorder, _| recorder.note(record));
     }
 
-    pub async fn ask<T: DeserializeOwned>(
+    pub(crate) async fn ask<T: DeserializeOwned>(
         &self,
         host: &str,
         request: &Request,
@@ -123,7 +123,7 @@ impl Shared {
     }
 
     /// Returns false if `host` does not answer.
-    pub async fn gossip(&self, host: &str) -> bool {
+    pub(crate) async fn gossip(&self, host: &str) -> bool {
         let mut own = self.recorder.borrow().greet(self.now());
         for _ in 0..ROUNDS_MAX {
             let Ok(theirs) = self.ask::<Gossip>(host, &Request::Gossip(own), ANSWER_WITHIN).await else {
@@ -139,7 +139,7 @@ impl Shared {
     }
 
     /// Waits a moment for this host's disk and for the other hosts. Returns those that do not answer.
-    pub async fn spread(&self) -> Vec<String> {
+    pub(crate) async fn spread(&self) -> Vec<String> {
         let (others, mut saved) = (self.others(), self.saved.subscribe());
         let (answers, _) = tokio::join!(join_all(others.iter().map(|host| self.gossip(host))), async {
             tokio::time::timeout(ANSWER_WITHIN, saved.wait_for(|it| *it == *self.digest.borrow()))
@@ -155,7 +155,11 @@ impl Shared {
     }
 
     /// Returns why the target has not taken the `message`.
-    pub async fn send(&self, (name, id, target): (&Text, u64, Target), message: &Message) -> Option<(Text, Failed)> {
+    pub(crate) async fn send(
+        &self,
+        (name, id, target): (&Text, u64, Target),
+        message: &Message,
+    ) -> Option<(Text, Failed)> {
         let site = self.site();
         let letter = Letter::new(message, &target, (&site.machine, &site.host), &self.verdict.borrow());
         let fault = letter.send(target).await.err();

@@ -25,7 +25,7 @@ pub struct Seen {
 
 impl Seen {
     /// What this host's node has heard in the last seconds. The members are asked only if it does not know.
-    pub async fn lately(site: &Site, hosts: &Hosts) -> Seen {
+    pub(crate) async fn lately(site: &Site, hosts: &Hosts) -> Seen {
         let status = status(site).await;
         match status.as_ref().and_then(Status::survey) {
             Some(survey) => Seen {

@@ -9,7 +9,7 @@ use super::gathering::hashes;
 use super::{Content, Place, Store};
 
 /// A position among all changes of blocks: the checkpoint, the space, and the block's number.
-pub type ChangeKey = (Index, i64, i64);
+pub(crate) type ChangeKey = (Index, i64, i64);
 
 /// Counts the blocks among changes. A list of them could be gigabytes long, so each has one bit.
 #[derive(Debug, Default)]

@@ -29,7 +29,7 @@ pub mod removal;
 mod restore;
 mod retention;
 mod rpc;
-pub mod schema;
+mod schema;
 pub mod sqlite;
 mod survey;
 pub mod transfer;
@@ -37,7 +37,8 @@ pub mod watch;
 
 pub use any::migrate_tables;
 pub use any::{AnyLog, TIMEOUT, hosts, kind, migrate, open, remove};
-pub use changes::{ChangeKey, ChangedBlocks, Changes};
+pub(crate) use changes::ChangeKey;
+pub use changes::{ChangedBlocks, Changes};
 pub use check::{CheckReport, Damage, check, check_log};
 pub use checkpoints::AtHand;
 pub use checkpoints::{

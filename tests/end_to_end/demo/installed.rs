@@ -149,7 +149,7 @@ fn without_a_compiler_it_names_the_missing_package() {
 }
 
 #[test]
-#[ignore = "builds the last commit once more: make soak"]
+#[ignore = "builds the last commit once more: make test-all"]
 fn cargo_install_from_git_runs_the_demo_after_the_checkout_is_gone() {
     let Some(directory) = outside() else { return };
     let path = |name| directory.path().join(name);

@@ -68,7 +68,7 @@ pub fn payload(bytes: usize) -> Vec<u8> {
 }
 
 /// The guest's `/stream` pattern: 32-bit xorshift from seed 1, little endian (see the firmware's README).
-pub fn stream_pattern(bytes: usize) -> Vec<u8> {
+pub(crate) fn stream_pattern(bytes: usize) -> Vec<u8> {
     let mut state = 1u32;
     let mut data = Vec::with_capacity(bytes + 4);
     while data.len() < bytes {

@@ -23,8 +23,8 @@ pub const CLIENT: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 7);
 pub const ENTRY_NS: u64 = 2_000_000;
 const ENTRY_TICKS: u64 = 500_000;
 /// The conversation.
-pub const MESSAGE: &[u8] = b"the same on every node, bit for bit";
-pub const MESSAGES: usize = 20;
+pub(crate) const MESSAGE: &[u8] = b"the same on every node, bit for bit";
+pub(crate) const MESSAGES: usize = 20;
 
 /// A log under construction: each entry follows the last.
 struct Recorder {

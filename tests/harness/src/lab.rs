@@ -516,7 +516,7 @@ fn install(directory: &Path, version: &str, program: &Path) -> PathBuf {
     folder.join("quorate")
 }
 
-/// How often a test of faults in a row goes round: `usual` times, or as `make soak` says.
+/// How often a test of faults in a row goes round: `usual` times, or as `make test-all` says.
 pub fn rounds(usual: usize) -> usize {
     let rounds = std::env::var("QUORATE_ROUNDS").ok();
     rounds.and_then(|text| text.parse().ok()).unwrap_or(usual)

@@ -5,7 +5,7 @@ use super::postgres::Postgres;
 /// Bytes of the contents of a block as they are stored: of blocks that cannot be compressed.
 pub const CONTENT_BYTES: u64 = 4000;
 /// Bytes of an entry.
-pub const ENTRY_BYTES: u64 = 2000;
+pub(crate) const ENTRY_BYTES: u64 = 2000;
 /// The checkpoints in it. The log ends behind the last one.
 pub const CHECKPOINTS: [u64; 2] = [20_000, 40_000];
 

@@ -5,6 +5,7 @@
 
 pub mod age;
 pub mod bulk;
+#[allow(unreachable_pub)] // other test programs include the same file
 #[path = "../../../machine/tests/support/cable.rs"]
 mod cable;
 pub mod certificates;

@@ -62,7 +62,7 @@ pub const FLOATING: [&str; 2] = ["10.9.0.50", "2001:db8:a::50"];
 pub const BRIDGED: &str = "10.77.0.2";
 
 /// One switch, with the client and the hosts. These have the kernel's default settings: they forward nothing.
-pub fn build_switch(layout: Layout) {
+pub(crate) fn build_switch(layout: Layout) {
     sh("ip netns add switch; ip -n switch link set lo up
         ip -n switch link add brm type bridge; ip -n switch link set brm up; ip -n switch addr add 10.9.0.254/24 dev brm");
     HOSTS.into_iter().for_each(|host| plug(layout, host, number(host)));
@@ -73,7 +73,7 @@ pub fn build_switch(layout: Layout) {
 }
 
 /// Plugs a host into the one switch, in a namespace of its name.
-pub fn plug(layout: Layout, name: &str, number: usize) {
+pub(crate) fn plug(layout: Layout, name: &str, number: usize) {
     sh(&format!(
         "ip netns add {name}; ip -n {name} link set lo up
              ip -n {name} link add m0 type veth peer name {name}-m0 netns switch
@@ -146,7 +146,7 @@ fn add_namespace(name: &str) {
 }
 
 /// Start BIRD on router `n`. It ends with the test.
-pub fn start_router(folder: &Path, n: usize) -> Child {
+pub(crate) fn start_router(folder: &Path, n: usize) -> Child {
     let (settings, control) = (folder.join(format!("r{n}.conf")), folder.join(format!("r{n}.ctl")));
     let mut command = Command::new("setpriv");
     command.args([
@@ -165,7 +165,7 @@ pub fn start_router(folder: &Path, n: usize) -> Child {
 }
 
 /// Cut a router's cables, or mend them.
-pub fn set_router(n: usize, up: bool) {
+pub(crate) fn set_router(n: usize, up: bool) {
     let state = if up { "up" } else { "down" };
     sh(&format!(
         "ip -n r{n} link set h0 {state}; ip -n r{n} link set c0 {state}"

@@ -76,7 +76,7 @@ fn the_last_of_three_hosts_gives_up_a_block_and_gets_company() {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn one_lost_block_costs_one_block_wherever_it_lies() {
     let Some(mut site) = Site::start(1, "") else { return };
     site.checkpoint(&["a"]);
@@ -126,7 +126,7 @@ fn one_lost_block_costs_one_block_wherever_it_lies() {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn a_lost_block_and_a_silent_host_cost_no_further_block() {
     let Some(mut site) = Site::start(3, FORGETFUL) else {
         return;

@@ -310,7 +310,7 @@ fn run(nodes: usize) {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn three_nodes_heal() {
     run(3);
 }

@@ -87,7 +87,7 @@ fn with_small_disk(host: &str, megabytes: u32) -> Option<Lab> {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn beyond_the_witnesss_bound_the_verdict_says_so_and_a_recovery_helps() {
     let Some(lab) = with_small_disk("c", 600) else { return };
     let mut site = Site::install(lab, 2, FORGETFUL);
@@ -106,7 +106,7 @@ fn beyond_the_witnesss_bound_the_verdict_says_so_and_a_recovery_helps() {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn a_new_host_gets_sound_data_past_a_damaged_one() {
     let Some(mut site) = Site::start(3, "") else {
         return;
@@ -179,7 +179,7 @@ fn the_only_host_outlives_a_full_disk_and_damage() {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn a_machine_that_begins_anew_may_have_another_image_under_the_same_name() {
     let Some(mut site) = Site::start(1, "") else {
         return;
@@ -221,7 +221,7 @@ fn history_gives_way(site: &mut Site) {
 
 /// The host that stops last has the only copy of the final checkpoint.
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn a_final_checkpoint_that_rots_stops_nobody() {
     let Some(mut site) = Site::start(2, "") else { return };
     for (part, key) in [("/checkpoint.", "0"), (".index$", "1")] {
@@ -238,7 +238,7 @@ fn a_final_checkpoint_that_rots_stops_nobody() {
 }
 
 #[test]
-#[ignore = "make soak"]
+#[ignore = "make test-all"]
 fn a_member_finds_others_that_have_lost_their_certificates_and_history() {
     let Some(site) = Site::start(2, "every_s = 1") else {
         return;

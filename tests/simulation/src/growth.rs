@@ -22,6 +22,7 @@ fn sizes(world: &World) -> Vec<(&'static str, usize)> {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn hours_end_as_they_began() {
     let world = |seed| World::new(seed, 3, Mutation::None, false);
     let mut world = (0..).map(world).find(World::stores).expect("most do");

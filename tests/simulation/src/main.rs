@@ -4,6 +4,8 @@
 //! `SEED=n` runs one seed and prints its transcript, without the faults that `SKIP` names; `QUORATE_SEEDS=n` runs so many. A seed
 //! that fails is run again with ever fewer faults, and the command that repeats the shortest run is printed.
 
+#![allow(unreachable_pub)] // a test program has no interface
+
 mod adversary;
 mod apart;
 #[path = "../../../machine/tests/support/cable.rs"]
@@ -151,7 +153,7 @@ fn explain(failure: &Failure, skip: &Skip, test: &str) -> ! {
     let lines: Vec<&str> = failure.transcript.iter().map(String::as_str).collect();
     let Violation { invariant, what } = &failure.violation;
     panic!(
-        "{}\nSEED={} breaks \"{invariant}\": {what}\nrun it again: SEED={} SKIP={} cargo test --release -p simulation {test} -- \
+        "{}\nSEED={} breaks \"{invariant}\": {what}\nrun it again: SEED={} SKIP={} cargo test --profile=quick -p simulation {test} -- \
          --nocapture",
         lines.join("\n"),
         failure.seed,

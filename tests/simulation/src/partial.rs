@@ -162,6 +162,7 @@ fn nodes_that_reach_each_other_through_a_third_are_served() {
 /// leaves late: to prevent that, it would have to ask somebody before each frame. So does what it executes until the store has
 /// told it, and nobody else, that there is another sequencer: a millisecond's entries.
 #[test]
+#[ignore = "make test-all"]
 fn a_suspended_host_says_no_more_than_what_was_under_way() {
     let mut suspended = 0;
     for seed in 0..40 {

@@ -45,6 +45,7 @@ fn a_client_hardly_notices_that_another_node_sequences() {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn a_client_is_led_to_another_node() {
     let moved = longest_wait_ms("another way", true, |world, node| world.reroute(next_to(node)));
     assert!(moved <= USUAL_MS, "{moved} ms");

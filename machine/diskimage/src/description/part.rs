@@ -15,7 +15,7 @@ pub(super) struct Part {
 }
 
 impl Part {
-    pub fn new(name: &str, text: &str, parts: Vec<Part>) -> Part {
+    pub(super) fn new(name: &str, text: &str, parts: Vec<Part>) -> Part {
         Part {
             name: name.to_owned(),
             text: text.to_owned(),
@@ -24,62 +24,62 @@ impl Part {
         }
     }
 
-    pub fn name(&self) -> &str {
+    pub(super) fn name(&self) -> &str {
         &self.name
     }
 
     /// Consumes it, but none of its parts.
-    pub fn consume(&self) -> &Part {
+    pub(super) fn consume(&self) -> &Part {
         self.is_consumed.set(true);
         self
     }
 
     /// Consumes it with all its parts: it is switched off, or has a note of its own.
-    pub fn dismiss(&self) {
+    pub(crate) fn dismiss(&self) {
         self.consume().parts.iter().for_each(Part::dismiss);
     }
 
-    pub fn text(&self) -> Option<&str> {
+    pub(super) fn text(&self) -> Option<&str> {
         Some(self.consume().text.as_str()).filter(|text| !text.is_empty())
     }
 
     /// Finds a part without consuming it.
-    pub fn peek(&self, name: &str) -> Option<&Part> {
+    pub(super) fn peek(&self, name: &str) -> Option<&Part> {
         self.parts.iter().find(|it| it.name.eq_ignore_ascii_case(name))
     }
 
-    pub fn child(&self, name: &str) -> Option<&Part> {
+    pub(super) fn child(&self, name: &str) -> Option<&Part> {
         self.peek(name).map(Part::consume)
     }
 
-    pub fn value(&self, name: &str) -> Option<&str> {
+    pub(super) fn value(&self, name: &str) -> Option<&str> {
         self.peek(name)?.text()
     }
 
     /// Consumes a part only if `parse` understands its value.
-    pub fn parsed<'a, T>(&'a self, name: &str, parse: impl FnOnce(&'a str) -> Option<T>) -> Option<T> {
+    pub(super) fn parsed<'a, T>(&'a self, name: &str, parse: impl FnOnce(&'a str) -> Option<T>) -> Option<T> {
         let part = self.peek(name)?;
         parse(&part.text).inspect(|_| part.is_consumed.set(true))
     }
 
     /// Consumes a part only if its value is among the `words`.
-    pub fn is(&self, name: &str, words: &str) -> bool {
+    pub(super) fn is(&self, name: &str, words: &str) -> bool {
         self.parsed(name, |it| is_among(it, words).then_some(())).is_some()
     }
 
-    pub fn flag(&self, name: &str) -> Option<bool> {
+    pub(super) fn flag(&self, name: &str) -> Option<bool> {
         let is_on = self.is(name, "1 true yes on");
         (is_on || self.is(name, "0 false no off")).then_some(is_on)
     }
 
     /// Visits it and its parts at any depth, and consumes none.
-    pub fn descendants(&self) -> impl Iterator<Item = &Part> {
+    pub(crate) fn descendants(&self) -> impl Iterator<Item = &Part> {
         let mut stack = vec![self];
         std::iter::from_fn(move || stack.pop().inspect(|part| stack.extend(part.parts.iter().rev())))
     }
 
     /// Visits the elements of this name at any depth, and consumes none.
-    pub fn all(&self, name: &'static str) -> impl Iterator<Item = &Part> {
+    pub(super) fn all(&self, name: &'static str) -> impl Iterator<Item = &Part> {
         self.descendants().filter(move |it| it.is_element && it.name == name)
     }
 
@@ -87,7 +87,7 @@ impl Part {
     ///
     /// A word of `harmless` is `parents/names` or `parents/names=values`, each with commas. Without `parents/`, it is about
     /// the top level. It covers all that is inside such a part. An element that is among the parents is judged by its parts alone.
-    pub fn unconsumed(&self, harmless: &str) -> Vec<String> {
+    pub(crate) fn unconsumed(&self, harmless: &str) -> Vec<String> {
         let rule = |word: &str| {
             let (path, values) = word.split_once('=').unwrap_or((word, "*"));
             let (parents, names) = path.split_once('/').unwrap_or(("/", path));

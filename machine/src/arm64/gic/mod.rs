@@ -28,22 +28,22 @@ mod routing;
 #[cfg(test)]
 mod test;
 
-pub use routing::Routing;
+pub(crate) use routing::Routing;
 
 use cpu_interface::{CpuInterface, Side};
 use distributor::{Distributor, Pending};
 use serde::{Deserialize, Serialize};
 
 /// How many interrupt ids there are: 16 SGIs, 16 PPIs, 96 SPIs.
-pub const INTERRUPTS: u32 = 128;
+pub(crate) const INTERRUPTS: u32 = 128;
 /// Id of the first private peripheral interrupt (PPI).
-pub const FIRST_PPI: u32 = 16;
+pub(crate) const FIRST_PPI: u32 = 16;
 /// Id of the first shared peripheral interrupt (SPI).
 pub const FIRST_SPI: u32 = 32;
 /// The result of an acknowledge when no interrupt is pending (3.2.1).
-pub const SPURIOUS: u32 = 1023;
+pub(crate) const SPURIOUS: u32 = 1023;
 /// The result of an acknowledge when the interrupt is in group 1 and the register is only for group 0 (3.2.1).
-pub const SPURIOUS_OF_GROUP_1: u32 = 1022;
+pub(crate) const SPURIOUS_OF_GROUP_1: u32 = 1022;
 /// Length of either register block on the board.
 pub const BLOCK_BYTES: u32 = 0x1_0000;
 
@@ -115,7 +115,7 @@ impl Gic {
     }
 
     /// Levels of the PPIs: bit n is the level of interrupt n; the bits of SGIs are zero.
-    pub fn ppis(&self) -> u32 {
+    pub(crate) fn ppis(&self) -> u32 {
         self.distributor.levels(0)
     }
 

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 /// The registers that only a controller for several CPUs has. In their bytes, bit n is CPU n.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Routing {
+pub(crate) struct Routing {
     /// GICD_ITARGETSR of each SPI (4.3.12).
     targets: Vec<u8>,
     /// GICD_SPENDSGIR of each CPU (4.3.17): who sent each SGI.
@@ -26,7 +26,7 @@ pub struct Routing {
 
 impl Routing {
     /// After reset. SPIs go to CPU 0, for firmware that knows no other.
-    pub fn new(count: usize) -> Self {
+    pub(crate) fn new(count: usize) -> Self {
         Routing {
             targets: vec![1; (INTERRUPTS - FIRST_SPI) as usize],
             senders: vec![[0; FIRST_PPI as usize]; count],
@@ -35,7 +35,14 @@ impl Routing {
     }
 
     /// CPU `cpu`, whose part is `gic`, accesses the distributor. Returns what is read, or written. Call [`Routing::spread`] next.
-    pub fn distributor(&mut self, cpu: usize, gic: &mut Gic, operation: Operation, offset: u32, size: u8) -> u32 {
+    pub(crate) fn distributor(
+        &mut self,
+        cpu: usize,
+        gic: &mut Gic,
+        operation: Operation,
+        offset: u32,
+        size: u8,
+    ) -> u32 {
         let bytes = (0..u32::from(size)).map(|byte| (offset + byte, 8 * byte));
         let is_ours = matches!(offset, ITARGETSR..ICFGR | CPENDSGIR..SPENDSGIR_END);
         let Operation::Write(value) = operation else {
@@ -54,7 +61,7 @@ impl Routing {
     }
 
     /// The same for its CPU interface. The id of an SGI comes with the number of its sender (4.4.4).
-    pub fn interface(&mut self, cpu: usize, gic: &mut Gic, operation: Operation, offset: u32, size: u8) -> u32 {
+    pub(crate) fn interface(&mut self, cpu: usize, gic: &mut Gic, operation: Operation, offset: u32, size: u8) -> u32 {
         if let Operation::Write(value) = operation {
             gic.cpu_write(offset, size, value);
             return value;
@@ -72,7 +79,7 @@ impl Routing {
     }
 
     /// Brings the parts of `all` CPUs up to date; `changed` is a copy of the one that was accessed.
-    pub fn spread<'a>(&mut self, changed: &Gic, all: impl Iterator<Item = &'a mut Gic>) {
+    pub(crate) fn spread<'a>(&mut self, changed: &Gic, all: impl Iterator<Item = &'a mut Gic>) {
         if self.elsewhere.is_empty() {
             let spis = (FIRST_SPI..).zip(&self.targets);
             let elsewhere = |cpu| {
@@ -95,7 +102,7 @@ impl Routing {
     }
 
     /// Whether it can be of a controller for `count` CPUs.
-    pub fn is_sound(&self, count: usize) -> bool {
+    pub(crate) fn is_sound(&self, count: usize) -> bool {
         let mut bytes = self.targets.iter().chain(self.senders.as_flattened());
         self.senders.len() == count
             && self.targets.len() == (INTERRUPTS - FIRST_SPI) as usize

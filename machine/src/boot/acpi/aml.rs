@@ -2,38 +2,38 @@
 //! The descriptors of resources are in [`super::resources`].
 
 /// Logical and arithmetic terms for [`operation`]: their operands, then the target.
-pub mod opcode {
+pub(crate) mod opcode {
     /// Store: value, target.
-    pub const STORE: u8 = 0x70;
+    pub(crate) const STORE: u8 = 0x70;
     /// Decrement: target.
-    pub const DECREMENT: u8 = 0x76;
+    pub(crate) const DECREMENT: u8 = 0x76;
     /// ShiftLeft: value, distance, target.
-    pub const SHIFT_LEFT: u8 = 0x79;
+    pub(crate) const SHIFT_LEFT: u8 = 0x79;
     /// And: two values, target.
-    pub const AND: u8 = 0x7b;
+    pub(crate) const AND: u8 = 0x7b;
     /// Or: two values, target.
-    pub const OR: u8 = 0x7d;
+    pub(crate) const OR: u8 = 0x7d;
     /// FindSetRightBit: value, target; the lowest bit is 1.
-    pub const FIND_SET_RIGHT_BIT: u8 = 0x82;
+    pub(crate) const FIND_SET_RIGHT_BIT: u8 = 0x82;
     /// Notify: device, value.
-    pub const NOTIFY: u8 = 0x86;
+    pub(crate) const NOTIFY: u8 = 0x86;
     /// CreateWordField: buffer, offset in bytes, name.
-    pub const CREATE_WORD_FIELD: u8 = 0x8b;
+    pub(crate) const CREATE_WORD_FIELD: u8 = 0x8b;
     /// Return: value.
-    pub const RETURN: u8 = 0xa4;
+    pub(crate) const RETURN: u8 = 0xa4;
 }
 
 /// A target where no result is wanted.
-pub const NOWHERE: [u8; 1] = [0x00];
+pub(crate) const NOWHERE: [u8; 1] = [0x00];
 /// The first local variable of a method.
-pub const LOCAL0: [u8; 1] = [0x60];
+pub(crate) const LOCAL0: [u8; 1] = [0x60];
 /// The first argument of a method.
-pub const ARGUMENT0: [u8; 1] = [0x68];
+pub(crate) const ARGUMENT0: [u8; 1] = [0x68];
 
 /// Spaces of an operation region.
-pub const PCI_CONFIG: u8 = 0x02;
+pub(crate) const PCI_CONFIG: u8 = 0x02;
 /// Ports.
-pub const SYSTEM_IO: u8 = 0x01;
+pub(crate) const SYSTEM_IO: u8 = 0x01;
 
 const ROOT: char = '\\';
 const DUAL_NAME: u8 = 0x2e;
@@ -41,7 +41,7 @@ const MULTIPLE_NAMES: u8 = 0x2f;
 const EXTENDED: u8 = 0x5b;
 
 /// A number, in the shortest form.
-pub fn integer(value: u64) -> Vec<u8> {
+pub(crate) fn integer(value: u64) -> Vec<u8> {
     let bytes = value.to_le_bytes();
     let (prefix, length) = match value {
         0 | 1 => return vec![value as u8],
@@ -54,12 +54,12 @@ pub fn integer(value: u64) -> Vec<u8> {
 }
 
 /// A text, of ASCII characters.
-pub fn string(text: &str) -> Vec<u8> {
+pub(crate) fn string(text: &str) -> Vec<u8> {
     [b"\x0d", text.as_bytes(), b"\0"].concat()
 }
 
 /// The identifier of a device as a number: three letters and four hexadecimal digits, like `PNP0A03`.
-pub fn eisa_id(id: &str) -> Vec<u8> {
+pub(crate) fn eisa_id(id: &str) -> Vec<u8> {
     let letters = id
         .bytes()
         .take(3)
@@ -70,18 +70,18 @@ pub fn eisa_id(id: &str) -> Vec<u8> {
 }
 
 /// Bytes.
-pub fn buffer(bytes: &[u8]) -> Vec<u8> {
+pub(crate) fn buffer(bytes: &[u8]) -> Vec<u8> {
     enclosed(&[0x11], &[integer(bytes.len() as u64), bytes.to_vec()])
 }
 
 /// A list of objects.
-pub fn package(elements: &[Vec<u8>]) -> Vec<u8> {
+pub(crate) fn package(elements: &[Vec<u8>]) -> Vec<u8> {
     let count = u8::try_from(elements.len()).expect("a package has at most 255 elements");
     enclosed(&[0x12], &[vec![count], elements.concat()])
 }
 
 /// A name, from the root on if it begins with `\`; its parts have up to four characters and points between them.
-pub fn path(text: &str) -> Vec<u8> {
+pub(crate) fn path(text: &str) -> Vec<u8> {
     let relative = text.trim_start_matches(ROOT);
     let mut bytes = text.as_bytes()[..text.len() - relative.len()].to_vec();
     let parts: Vec<&str> = relative.split('.').filter(|part| !part.is_empty()).collect();
@@ -99,38 +99,38 @@ pub fn path(text: &str) -> Vec<u8> {
 }
 
 /// Gives `value` a name.
-pub fn name(name: &str, value: &[u8]) -> Vec<u8> {
+pub(crate) fn name(name: &str, value: &[u8]) -> Vec<u8> {
     [&[0x08], &path(name)[..], value].concat()
 }
 
 /// Objects inside of something that exists.
-pub fn scope(name: &str, objects: &[Vec<u8>]) -> Vec<u8> {
+pub(crate) fn scope(name: &str, objects: &[Vec<u8>]) -> Vec<u8> {
     enclosed(&[0x10], &[path(name), objects.concat()])
 }
 
 /// A device and its objects.
-pub fn device(name: &str, objects: &[Vec<u8>]) -> Vec<u8> {
+pub(crate) fn device(name: &str, objects: &[Vec<u8>]) -> Vec<u8> {
     enclosed(&[EXTENDED, 0x82], &[path(name), objects.concat()])
 }
 
 /// A method with so many arguments. Only one runs at a time, so it may create names.
-pub fn method(name: &str, arguments: u8, terms: &[Vec<u8>]) -> Vec<u8> {
+pub(crate) fn method(name: &str, arguments: u8, terms: &[Vec<u8>]) -> Vec<u8> {
     const SERIALIZED: u8 = 1 << 3;
     enclosed(&[0x14], &[path(name), vec![arguments | SERIALIZED], terms.concat()])
 }
 
 /// A condition, and what is done if it is not zero.
-pub fn when(condition: &[u8], terms: &[Vec<u8>]) -> Vec<u8> {
+pub(crate) fn when(condition: &[u8], terms: &[Vec<u8>]) -> Vec<u8> {
     enclosed(&[0xa0], &[condition.to_vec(), terms.concat()])
 }
 
 /// One of the terms of [`opcode`] with its operands.
-pub fn operation(opcode: u8, operands: &[&[u8]]) -> Vec<u8> {
+pub(crate) fn operation(opcode: u8, operands: &[&[u8]]) -> Vec<u8> {
     [&[opcode], &operands.concat()[..]].concat()
 }
 
 /// Registers in one of the spaces: from `offset` on `length` bytes, each with a name.
-pub fn byte_registers(region: &str, space: u8, offset: u64, names: &[&str]) -> Vec<u8> {
+pub(crate) fn byte_registers(region: &str, space: u8, offset: u64, names: &[&str]) -> Vec<u8> {
     const BYTE_ACCESS: u8 = 1;
     const BITS: u8 = 8;
     let length = integer(names.len() as u64);

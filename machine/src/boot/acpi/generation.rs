@@ -4,15 +4,15 @@ use super::aml::{self, opcode, operation};
 use crate::cpu::Region;
 
 /// The ID is in the first 16 bytes. Systems map the page as cacheable, so no other device may share it.
-pub const REGISTERS: Region = Region {
+pub(crate) const REGISTERS: Region = Region {
     base: 0xfed1_0000,
     bytes: 0x1000,
 };
 /// The general-purpose event that says that the ID has changed.
-pub const EVENT: u8 = 5;
+pub(crate) const EVENT: u8 = 5;
 
 /// The device, and the method for that event.
-pub fn definitions() -> Vec<u8> {
+pub(crate) fn definitions() -> Vec<u8> {
     const NAME: &str = "VM_Gen_Counter";
     const HAS_CHANGED: u64 = 0x80;
     let address = aml::package(&[REGISTERS.base, 0].map(aml::integer));

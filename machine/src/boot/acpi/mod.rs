@@ -4,13 +4,13 @@
 //! addresses of others, and which bytes checksums (QEMU hw/acpi/bios-linker-loader.c). A third file is the pointer to them all,
 //! which a system looks for. The definition blocks are written with [`aml`] and [`resources`]; each board has a file of its own.
 
-pub mod aml;
+pub(crate) mod aml;
 pub(crate) mod generation;
-pub mod pc;
+pub(crate) mod pc;
 pub(crate) mod pc2;
 pub(crate) mod processors;
-pub mod resources;
-pub mod virt;
+pub(crate) mod resources;
+pub(crate) mod virt;
 
 #[cfg(test)]
 mod test;
@@ -18,7 +18,7 @@ mod test;
 use crate::devices::fw_cfg::Items;
 
 /// Length of the header that every table has (5.2.6).
-pub const HEADER_BYTES: usize = 36;
+pub(crate) const HEADER_BYTES: usize = 36;
 const OEM: &[u8; 6] = b"QUORAT";
 const OEM_TABLE: &[u8; 8] = b"QUORATE ";
 const COMPILER: &[u8; 4] = b"QRTE";
@@ -40,11 +40,11 @@ const POINTER_CHECKSUM_ALL: usize = 32;
 
 /// Where a table is in the file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Place(u32);
+pub(crate) struct Place(u32);
 
 /// A table that is being written.
 #[derive(Debug, Clone)]
-pub struct Table {
+pub(crate) struct Table {
     bytes: Vec<u8>,
     /// Offsets of addresses, their lengths, and the tables there.
     addresses: Vec<(usize, u8, Place)>,
@@ -52,7 +52,7 @@ pub struct Table {
 
 impl Table {
     /// A table of which only the header is there.
-    pub fn new(signature: &[u8; 4], revision: u8) -> Self {
+    pub(crate) fn new(signature: &[u8; 4], revision: u8) -> Self {
         let mut bytes = signature.to_vec();
         bytes.extend([0, 0, 0, 0, revision, 0]);
         bytes.extend(OEM.iter().chain(OEM_TABLE));
@@ -67,14 +67,14 @@ impl Table {
 
     /// Appends `bytes`.
     #[must_use]
-    pub fn with(mut self, bytes: &[u8]) -> Self {
+    pub(crate) fn with(mut self, bytes: &[u8]) -> Self {
         self.bytes.extend_from_slice(bytes);
         self
     }
 
     /// Puts `bytes` at `offset`, counted from the header's start as the specification does; the table grows as far as needed.
     #[must_use]
-    pub fn with_field(mut self, offset: usize, bytes: &[u8]) -> Self {
+    pub(crate) fn with_field(mut self, offset: usize, bytes: &[u8]) -> Self {
         let end = offset + bytes.len();
         self.bytes.resize(self.bytes.len().max(end), 0);
         self.bytes[offset..end].copy_from_slice(bytes);
@@ -83,7 +83,7 @@ impl Table {
 
     /// Puts the address of another table at `offset`, in 4 or 8 bytes.
     #[must_use]
-    pub fn with_address(mut self, offset: usize, length: u8, of: Place) -> Self {
+    pub(crate) fn with_address(mut self, offset: usize, length: u8, of: Place) -> Self {
         self.addresses.push((offset, length, of));
         self.with_field(offset, &u64::from(of.0).to_le_bytes()[..length.into()])
     }
@@ -91,7 +91,7 @@ impl Table {
 
 /// The tables of a board.
 #[derive(Debug, Clone, Default)]
-pub struct Tables {
+pub(crate) struct Tables {
     bytes: Vec<u8>,
     /// What the directory of tables lists.
     listed: Vec<Place>,
@@ -100,7 +100,7 @@ pub struct Tables {
 
 impl Tables {
     /// None yet.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let mut tables = Tables::default();
         // Anywhere below 4 GiB, and the pointer where a system searches for it.
         tables.command(1, &[&file(TABLES), &(ALIGNMENT as u32).to_le_bytes(), &[1]]);
@@ -129,7 +129,7 @@ impl Tables {
     }
 
     /// Adds bytes that are no table with a header.
-    pub fn add_block(&mut self, block: &[u8]) -> Place {
+    pub(crate) fn add_block(&mut self, block: &[u8]) -> Place {
         let start = self.bytes.len().next_multiple_of(ALIGNMENT);
         self.bytes.resize(start, 0);
         self.bytes.extend_from_slice(block);
@@ -137,7 +137,7 @@ impl Tables {
     }
 
     /// Adds a table that only others name.
-    pub fn add_unlisted(&mut self, mut table: Table) -> Place {
+    pub(crate) fn add_unlisted(&mut self, mut table: Table) -> Place {
         let length = table.bytes.len();
         table.bytes[4..8].copy_from_slice(&(length as u32).to_le_bytes());
         let place = self.add_block(&table.bytes);
@@ -150,14 +150,14 @@ impl Tables {
     }
 
     /// Adds a table.
-    pub fn add(&mut self, table: Table) -> Place {
+    pub(crate) fn add(&mut self, table: Table) -> Place {
         let place = self.add_unlisted(table);
         self.listed.push(place);
         place
     }
 
     /// Puts the three files among `items`.
-    pub fn into_items(mut self, items: Items) -> Items {
+    pub(crate) fn into_items(mut self, items: Items) -> Items {
         let mut directory = Table::new(b"XSDT", 1);
         for (number, place) in std::mem::take(&mut self.listed).into_iter().enumerate() {
             directory = directory.with_address(HEADER_BYTES + 8 * number, 8, place);

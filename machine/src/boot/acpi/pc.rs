@@ -9,9 +9,9 @@ use crate::devices::fw_cfg::Items;
 use crate::devices::pci::{DEVICES_MAX, FIRST_DEVICE, ISA_DEVICE, ROUTES, WINDOW_BASE, WINDOW_BYTES};
 
 /// First port of the power management: where SeaBIOS puts it.
-pub const POWER_PORTS: u16 = 0x600;
+pub(crate) const POWER_PORTS: u16 = 0x600;
 /// Its interrupt line, SCI.
-pub const POWER_LINE: u8 = 9;
+pub(crate) const POWER_LINE: u8 = 9;
 
 /// The port that resets the board, and what to write there.
 const RESET: (u16, u8) = (0xcf9, 0x06);
@@ -43,7 +43,7 @@ pub(super) struct Additions {
 }
 
 /// The items for a PC with this RAM.
-pub fn items(ram: &[MemoryBlock]) -> Items {
+pub(crate) fn items(ram: &[MemoryBlock]) -> Items {
     let additions = Additions {
         routing: aml::name("_PRT", &aml::package(&routes())),
         ..Additions::default()

@@ -10,29 +10,29 @@ use crate::devices::fw_cfg::Items;
 use crate::devices::pci::{DEVICES_MAX, FIRST_DEVICE, io_apic_input};
 use crate::{Capability, Cpus, HardwareVersion};
 
-pub const IO_APIC_REGISTERS: Region = Region {
+pub(crate) const IO_APIC_REGISTERS: Region = Region {
     base: 0xfec0_0000,
     bytes: 0x1000,
 };
-pub const HPET_REGISTERS: Region = Region {
+pub(crate) const HPET_REGISTERS: Region = Region {
     base: 0xfed0_0000,
     bytes: 0x1000,
 };
 /// Intel's, with legacy replacement, 64 bits and three timers; revision 1.
-pub const HPET_IDENTITY: u32 = 0x8086_a201;
+pub(crate) const HPET_IDENTITY: u32 = 0x8086_a201;
 /// The input of the I/O APIC for line 0.
-pub const TIMER_INPUT: u8 = 2;
+pub(crate) const TIMER_INPUT: u8 = 2;
 /// Where a VGA hides RAM.
-pub const VGA_WINDOW: Region = Region {
+pub(crate) const VGA_WINDOW: Region = Region {
     base: 0xa_0000,
     bytes: 0x2_0000,
 };
-pub const KEYBOARD_LINE: u8 = 1;
-pub const MOUSE_LINE: u8 = 12;
+pub(crate) const KEYBOARD_LINE: u8 = 1;
+pub(crate) const MOUSE_LINE: u8 = 12;
 const LOCAL_APIC_BASE: u32 = 0xfee0_0000;
 
 /// The items for a PC of this hardware `version` that starts with `ram` and `cpus`, and can get the memory `pluggable`.
-pub fn items(
+pub(crate) fn items(
     version: HardwareVersion,
     ram: &[MemoryBlock],
     pluggable: Option<MemoryBlock>,

@@ -3,26 +3,26 @@
 use super::aml::{self, opcode, operation};
 
 /// The first of the ports that the methods use, and how many there are.
-pub const PORTS: (u16, u8) = (0xafe0, 8);
+pub(crate) const PORTS: (u16, u8) = (0xafe0, 8);
 /// The block of general-purpose events: two bytes of status, and two that enable them.
-pub const STATUS: u32 = 0;
-pub const ENABLE: u32 = 2;
+pub(crate) const STATUS: u32 = 0;
+pub(crate) const ENABLE: u32 = 2;
 /// Sets of vCPUs: those that are there,
-pub const PRESENT: u32 = 4;
+pub(crate) const PRESENT: u32 = 4;
 /// those that this read adds,
-pub const ADDED: u32 = 5;
+pub(crate) const ADDED: u32 = 5;
 /// those that the guest should give back,
-pub const UNWANTED: u32 = 6;
+pub(crate) const UNWANTED: u32 = 6;
 /// and those that a write removes.
-pub const EJECT: u32 = 7;
+pub(crate) const EJECT: u32 = 7;
 /// The event that says that the wanted number has changed.
-pub const EVENT: u8 = 2;
+pub(crate) const EVENT: u8 = 2;
 
 const DEVICE_CHECK: u64 = 1;
 const EJECT_REQUEST: u64 = 3;
 
 /// A Processor Local APIC structure (5.2.12.2).
-pub fn local_apic(number: u8, is_present: bool) -> [u8; 8] {
+pub(crate) fn local_apic(number: u8, is_present: bool) -> [u8; 8] {
     const ENABLED: u8 = 1;
     const ONLINE_CAPABLE: u8 = 2;
     [
@@ -38,7 +38,7 @@ pub fn local_apic(number: u8, is_present: bool) -> [u8; 8] {
 }
 
 /// The objects of `count` vCPUs.
-pub fn definitions(count: u8) -> Vec<u8> {
+pub(crate) fn definitions(count: u8) -> Vec<u8> {
     let first = u64::from(PORTS.0) + u64::from(PRESENT);
     let registers = aml::byte_registers("CPUR", aml::SYSTEM_IO, first, &["CPRS", "CADD", "CUNW", "CEJT"]);
     let notify = |register: &str, reason: u64| {

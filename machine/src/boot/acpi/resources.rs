@@ -5,7 +5,7 @@ use crate::cpu::Region;
 
 /// An interrupt is high or low while it is raised, and may be shared.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Trigger {
+pub(crate) enum Trigger {
     /// Active high edges, not shared: the devices of an ISA bus.
     Edge,
     /// Active low levels, shared: a PCI bus.
@@ -16,7 +16,7 @@ pub enum Trigger {
 
 /// The kinds of addresses that a bridge passes on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Window {
+pub(crate) enum Window {
     /// Memory; not cached.
     Memory,
     /// Ports, all of them.
@@ -26,20 +26,20 @@ pub enum Window {
 }
 
 /// A template of these descriptors, as a buffer.
-pub fn template(descriptors: &[Vec<u8>]) -> Vec<u8> {
+pub(crate) fn template(descriptors: &[Vec<u8>]) -> Vec<u8> {
     const END: [u8; 2] = [0x79, 0]; // without a checksum
     aml::buffer(&[&descriptors.concat()[..], &END].concat())
 }
 
 /// `count` ports from `first` on.
-pub fn ports(first: u16, count: u8) -> Vec<u8> {
+pub(crate) fn ports(first: u16, count: u8) -> Vec<u8> {
     const ALL_16_BITS: u8 = 1;
     let [low, high] = first.to_le_bytes();
     vec![0x47, ALL_16_BITS, low, high, low, high, 1, count]
 }
 
 /// One of these lines of a PC's interrupt controllers.
-pub fn lines(lines: &[u8], trigger: Trigger) -> Vec<u8> {
+pub(crate) fn lines(lines: &[u8], trigger: Trigger) -> Vec<u8> {
     let mask = lines.iter().fold(0, |mask, line| mask | 1u16 << line);
     let [low, high] = mask.to_le_bytes();
     let flags = match trigger {
@@ -51,7 +51,7 @@ pub fn lines(lines: &[u8], trigger: Trigger) -> Vec<u8> {
 }
 
 /// An interrupt by its number in the whole system.
-pub fn interrupt(number: u32, trigger: Trigger) -> Vec<u8> {
+pub(crate) fn interrupt(number: u32, trigger: Trigger) -> Vec<u8> {
     const CONSUMER: u8 = 1 << 0;
     let flags = match trigger {
         Trigger::Edge => 0x02,
@@ -62,7 +62,7 @@ pub fn interrupt(number: u32, trigger: Trigger) -> Vec<u8> {
 }
 
 /// Registers below 4 GiB.
-pub fn memory(registers: Region) -> Vec<u8> {
+pub(crate) fn memory(registers: Region) -> Vec<u8> {
     const WRITABLE: u8 = 1;
     let [base, bytes] = [registers.base, registers.bytes].map(|value| u32::try_from(value).expect("below 4 GiB"));
     [&[0x86, 9, 0, WRITABLE], &base.to_le_bytes()[..], &bytes.to_le_bytes()].concat()
@@ -70,7 +70,7 @@ pub fn memory(registers: Region) -> Vec<u8> {
 
 /// What a bridge passes on to the bus behind it: the addresses from `first` to `last` there, which are `translation` more before the
 /// bridge.
-pub fn window(window: Window, first: u64, last: u64, translation: u64) -> Vec<u8> {
+pub(crate) fn window(window: Window, first: u64, last: u64, translation: u64) -> Vec<u8> {
     const FIXED: u8 = 0b1100; // both ends
     let numbers = [0, first, last, translation, last - first + 1];
     let (kind, flags, width_min) = match window {
@@ -93,7 +93,7 @@ pub fn window(window: Window, first: u64, last: u64, translation: u64) -> Vec<u8
 }
 
 /// An interrupt when pin `pin` of the GPIO called `gpio` rises; it wakes nobody.
-pub fn rising_pin(pin: u16, gpio: &str) -> Vec<u8> {
+pub(crate) fn rising_pin(pin: u16, gpio: &str) -> Vec<u8> {
     const PINS_AT: u8 = 23;
     const NAME_AT: u8 = PINS_AT + 2;
     let name_end = NAME_AT + gpio.len() as u8 + 1;

@@ -8,7 +8,7 @@ use crate::devices::fw_cfg::{FwCfg, View};
 use std::collections::BTreeMap;
 
 /// Everything in memory, and where the pointer is.
-pub struct Placed {
+pub(super) struct Placed {
     pub memory: Vec<u8>,
     pub pointer: usize,
 }
@@ -39,7 +39,7 @@ fn name(field: &[u8]) -> String {
 }
 
 /// What a firmware makes of the files.
-pub fn place(items: Items) -> Placed {
+pub(super) fn place(items: Items) -> Placed {
     let files = files(items);
     let (mut memory, mut places) = (vec![0; 0x1000], BTreeMap::new());
     for command in files[LOADER].chunks(128) {
@@ -78,14 +78,14 @@ fn sum(bytes: &[u8]) -> u8 {
 
 impl Placed {
     /// The table at `place`, whose checksum is right.
-    pub fn table(&self, place: usize) -> &[u8] {
+    pub(super) fn table(&self, place: usize) -> &[u8] {
         let table = &self.memory[place..][..word(&self.memory, place + 4)];
         assert_eq!(sum(table), 0, "{:?}", name(&table[..4]));
         table
     }
 
     /// The listed tables by signature, as a system finds them.
-    pub fn tables(&self) -> BTreeMap<String, &[u8]> {
+    pub(super) fn tables(&self) -> BTreeMap<String, &[u8]> {
         let pointer = &self.memory[self.pointer..][..POINTER_BYTES];
         assert_eq!(
             (&pointer[..8], sum(&pointer[..20]), sum(pointer)),

@@ -22,7 +22,7 @@ const PCI_DEVICES: u64 = 32;
 const PCI_BUS_BYTES: u64 = 1 << 20;
 
 /// The items for a board with these devices.
-pub fn items(devices: &[DtDevice]) -> Items {
+pub(crate) fn items(devices: &[DtDevice]) -> Items {
     let mut tables = Tables::new();
     let definitions = Table::new(b"DSDT", 2).with(&aml::scope("\\_SB", &definitions(devices)));
     let definitions = tables.add_unlisted(definitions);

@@ -11,28 +11,28 @@ use crate::AgreedTime;
 use serde::{Deserialize, Serialize};
 
 /// Length of the block of ports.
-pub const PORTS: u16 = 64;
+pub(crate) const PORTS: u16 = 64;
 /// Offset of the events: PM1_STS and PM1_EN, 16 bits each.
-pub const EVENTS: u32 = 0;
+pub(crate) const EVENTS: u32 = 0;
 /// Offset of PM1_CNT, 16 bits.
-pub const CONTROL: u32 = 4;
+pub(crate) const CONTROL: u32 = 4;
 /// Offset of PM_TMR, 32 bits.
-pub const TIMER: u32 = 8;
+pub(crate) const TIMER: u32 = 8;
 
 /// Events: the timer's highest bit has changed.
-pub const TIMER_EVENT: u16 = 1 << 0;
+pub(crate) const TIMER_EVENT: u16 = 1 << 0;
 /// Events: the power button was pressed.
-pub const BUTTON_EVENT: u16 = 1 << 8;
+pub(crate) const BUTTON_EVENT: u16 = 1 << 8;
 /// Those that can be enabled: besides ours the global lock's and the clock's, which never occur.
 const EVENTS_ALL: u16 = TIMER_EVENT | BUTTON_EVENT | 1 << 5 | 1 << 10;
 
 /// Control: events interrupt. It is always set.
 const INTERRUPTS: u16 = 1 << 0;
 /// Control: enters the state in bits 10 to 12.
-pub const SLEEP_ENABLE: u16 = 1 << 13;
+pub(crate) const SLEEP_ENABLE: u16 = 1 << 13;
 const SLEEP_TYPE: u16 = 0b111 << 10;
 /// The type of the state in which the machine is off. There are no others.
-pub const SOFT_OFF: u8 = 0;
+pub(crate) const SOFT_OFF: u8 = 0;
 
 const HZ: u128 = 3_579_545;
 const SECOND_NS: u128 = 1_000_000_000;
@@ -42,7 +42,7 @@ const VERSION: u8 = 1;
 
 /// The block: [`PORTS`] ports and one interrupt output.
 #[derive(Debug, Default)]
-pub struct AcpiPm {
+pub(crate) struct AcpiPm {
     registers: Registers,
 }
 
@@ -60,10 +60,10 @@ struct Registers {
 
 impl AcpiPm {
     /// Interrupt output: SCI.
-    pub const SCI: u8 = 0;
+    pub(crate) const SCI: u8 = 0;
 
     /// As after power on.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         AcpiPm::default()
     }
 }

@@ -73,7 +73,7 @@ pub(super) struct Tally {
 
 impl<'a> Dma<'a> {
     /// For slot `number` of the command list at `list`, which is aligned to its length.
-    pub fn new(memory: &'a mut dyn GuestMemory, list: u64, number: u32) -> Self {
+    pub(super) fn new(memory: &'a mut dyn GuestMemory, list: u64, number: u32) -> Self {
         Dma {
             memory,
             header: list + u64::from(number) * HEADER_BYTES as u64,
@@ -83,7 +83,7 @@ impl<'a> Dma<'a> {
     }
 
     /// Reads the command and its list of regions.
-    pub fn fetch(&mut self) -> Result<Slot, NoMemory> {
+    pub(super) fn fetch(&mut self) -> Result<Slot, NoMemory> {
         let mut header = [0; HEADER_BYTES];
         self.memory.read_memory(self.header, &mut header)?;
         let table = address(&header, 2) & !(TABLE_ALIGNMENT - 1);
@@ -108,13 +108,13 @@ impl<'a> Dma<'a> {
     }
 
     /// Tells the driver how many bytes were moved.
-    pub fn finish(&mut self) -> Result<(), NoMemory> {
+    pub(super) fn finish(&mut self) -> Result<(), NoMemory> {
         let count = self.tally.moved_bytes.to_le_bytes();
         self.memory.write_memory(self.header + BYTE_COUNT_OFFSET, &count)
     }
 
     /// Aborts the command unless the regions hold `bytes`: half a transfer must not pass for a whole one.
-    pub fn require(&mut self, bytes: u64) -> Result<(), Failure> {
+    pub(super) fn require(&mut self, bytes: u64) -> Result<(), Failure> {
         if self.regions.iter().map(|region| u64::from(region.bytes)).sum::<u64>() < bytes {
             self.tally.overflowed = true;
             return Err(Failure::Drive(fis::error::ABORTED));
@@ -123,21 +123,21 @@ impl<'a> Dma<'a> {
     }
 
     /// Gives `bytes` to the driver, as far as they fit.
-    pub fn send(&mut self, bytes: &[u8]) -> Result<(), NoMemory> {
+    pub(super) fn send(&mut self, bytes: &[u8]) -> Result<(), NoMemory> {
         self.walk(bytes.len(), |memory, address, part| {
             memory.write_memory(address, &bytes[part])
         })
     }
 
     /// Takes `bytes` from the driver, as far as it has any.
-    pub fn receive(&mut self, bytes: &mut [u8]) -> Result<(), NoMemory> {
+    pub(super) fn receive(&mut self, bytes: &mut [u8]) -> Result<(), NoMemory> {
         self.walk(bytes.len(), |memory, address, part| {
             memory.read_memory(address, &mut bytes[part])
         })
     }
 
     /// Gives a range of the disk to the driver. The caller has checked it.
-    pub fn read_disk(&mut self, disk: &Overlay, offset: u64, length: u64) -> Result<(), Failure> {
+    pub(crate) fn read_disk(&mut self, disk: &Overlay, offset: u64, length: u64) -> Result<(), Failure> {
         self.in_pieces(length, |dma, start, piece| {
             disk.count_read(piece);
             match disk
@@ -151,7 +151,7 @@ impl<'a> Dma<'a> {
     }
 
     /// Fills a range of the disk with the driver's data. The caller has checked that the disk takes it.
-    pub fn write_disk(&mut self, disk: &mut Overlay, offset: u64, length: u64) -> Result<(), Failure> {
+    pub(super) fn write_disk(&mut self, disk: &mut Overlay, offset: u64, length: u64) -> Result<(), Failure> {
         self.in_pieces(length, |dma, start, piece| {
             dma.receive(piece)?;
             disk.count_write(piece);

@@ -91,7 +91,7 @@ pub(super) struct Drive {
 }
 
 impl Drive {
-    pub fn new(disk: &Overlay, number: u8, is_cdrom: bool) -> Self {
+    pub(super) fn new(disk: &Overlay, number: u8, is_cdrom: bool) -> Self {
         Drive {
             number,
             sectors: disk.bytes() / SECTOR_BYTES,
@@ -101,29 +101,29 @@ impl Drive {
         }
     }
 
-    pub fn power_cycle(&mut self, disk: &Overlay) {
+    pub(crate) fn power_cycle(&mut self, disk: &Overlay) {
         *self = Drive::new(disk, self.number, self.cdrom.is_some());
     }
 
     /// The operator has put `disk` into this CD drive.
-    pub fn change(&mut self, disk: &Overlay) {
+    pub(super) fn change(&mut self, disk: &Overlay) {
         self.sectors = disk.bytes() / SECTOR_BYTES;
         self.cdrom.iter_mut().for_each(|cdrom| cdrom.change(disk));
     }
 
     /// A reset by the driver keeps the settings and the tray.
-    pub fn reset(&mut self) {
+    pub(super) fn reset(&mut self) {
         self.queue_error = None;
     }
 
     /// Whether `saved` is a state of this drive.
-    pub fn can_become(&self, saved: &Drive, disk: &Overlay) -> bool {
+    pub(crate) fn can_become(&self, saved: &Drive, disk: &Overlay) -> bool {
         (self.number, self.cdrom.is_some()) == (saved.number, saved.cdrom.is_some())
             && (1..=disk.bytes() / SECTOR_BYTES).contains(&saved.sectors)
     }
 
     /// The registers after a reset, which tell the kind of drive.
-    pub fn signature(&self) -> Answer {
+    pub(super) fn signature(&self) -> Answer {
         let (status, lba) = match self.cdrom {
             Some(_) => (0, PACKET_SIGNATURE),
             None => (fis::status::READY, 1),
@@ -136,7 +136,7 @@ impl Drive {
         }
     }
 
-    pub fn execute(
+    pub(super) fn execute(
         &mut self,
         command: &Command,
         packet: &Packet,

@@ -18,18 +18,18 @@ const SOFTWARE_RESET: u8 = 1 << 2;
 
 /// The status register (ATA8-ACS 6.2).
 pub(super) mod status {
-    pub const ERROR: u8 = 1 << 0;
-    pub const DATA_REQUEST: u8 = 1 << 3;
+    pub(crate) const ERROR: u8 = 1 << 0;
+    pub(crate) const DATA_REQUEST: u8 = 1 << 3;
     /// With "seek complete", which old drivers wait for.
-    pub const READY: u8 = 0x50;
-    pub const BUSY: u8 = 1 << 7;
+    pub(crate) const READY: u8 = 0x50;
+    pub(crate) const BUSY: u8 = 1 << 7;
 }
 
 /// The error register (ATA8-ACS 6.3).
 pub(super) mod error {
-    pub const ABORTED: u8 = 1 << 2;
-    pub const ID_NOT_FOUND: u8 = 1 << 4;
-    pub const UNCORRECTABLE: u8 = 1 << 6;
+    pub(crate) const ABORTED: u8 = 1 << 2;
+    pub(crate) const ID_NOT_FOUND: u8 = 1 << 4;
+    pub(crate) const UNCORRECTABLE: u8 = 1 << 6;
 }
 
 /// What a driver sends.
@@ -52,7 +52,7 @@ pub(super) struct Command {
 
 impl Request {
     /// `None`: no drive takes such a frame.
-    pub fn parse(fis: &[u8; BYTES]) -> Option<Request> {
+    pub(super) fn parse(fis: &[u8; BYTES]) -> Option<Request> {
         (fis[0] == REGISTER_TO_DEVICE).then(|| match fis[1] & IS_COMMAND {
             0 => Request::Control {
                 reset: fis[15] & SOFTWARE_RESET != 0,
@@ -78,14 +78,14 @@ pub(super) struct Answer {
 }
 
 impl Answer {
-    pub const GOOD: Answer = Answer {
+    pub(crate) const GOOD: Answer = Answer {
         status: status::READY,
         error: 0,
         lba: 0,
         count: 0,
     };
 
-    pub fn failure(error: u8) -> Answer {
+    pub(super) fn failure(error: u8) -> Answer {
         Answer {
             status: status::READY | status::ERROR,
             error,
@@ -93,11 +93,11 @@ impl Answer {
         }
     }
 
-    pub fn has_failed(&self) -> bool {
+    pub(super) fn has_failed(&self) -> bool {
         self.status & status::ERROR != 0
     }
 
-    pub fn register_fis(&self, interrupt: bool) -> [u8; BYTES] {
+    pub(crate) fn register_fis(&self, interrupt: bool) -> [u8; BYTES] {
         let flags = if interrupt { INTERRUPT } else { 0 };
         let lba = self.lba.to_le_bytes();
         let mut fis = [0; BYTES];
@@ -109,7 +109,7 @@ impl Answer {
     }
 
     /// Announces a last block of `bytes` for the host, and the status after it.
-    pub fn pio_setup_fis(&self, bytes: u16) -> [u8; BYTES] {
+    pub(crate) fn pio_setup_fis(&self, bytes: u16) -> [u8; BYTES] {
         let mut fis = self.register_fis(true);
         fis[..3].copy_from_slice(&[PIO_SETUP, INTERRUPT | TO_HOST, self.status | status::DATA_REQUEST]);
         fis[15] = self.status;
@@ -118,7 +118,7 @@ impl Answer {
     }
 
     /// Completes the queued commands whose bits are in `tags`.
-    pub fn set_device_bits_fis(&self, tags: u32) -> [u8; 8] {
+    pub(crate) fn set_device_bits_fis(&self, tags: u32) -> [u8; 8] {
         let mut fis = [SET_DEVICE_BITS, INTERRUPT, self.status, self.error, 0, 0, 0, 0];
         fis[4..].copy_from_slice(&tags.to_le_bytes());
         fis

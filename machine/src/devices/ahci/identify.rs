@@ -43,14 +43,14 @@ pub(super) struct Settings {
 }
 
 impl Settings {
-    pub const POWER_ON: Settings = Settings {
+    pub(crate) const POWER_ON: Settings = Settings {
         dma_mode: ULTRA_DMA | 5,
         multiple_sectors: MULTIPLE_SECTORS_MAX,
         features: POWER_MANAGEMENT | WRITE_CACHE | LOOK_AHEAD,
     };
 
     /// `None`: the drive has no such feature or value.
-    pub fn set_feature(&mut self, feature: u8, value: u8) -> Option<()> {
+    pub(crate) fn set_feature(&mut self, feature: u8, value: u8) -> Option<()> {
         match feature {
             WRITE_CACHE_ON => self.features |= WRITE_CACHE,
             WRITE_CACHE_OFF => self.features &= !WRITE_CACHE,
@@ -68,7 +68,7 @@ impl Settings {
     }
 
     /// `None`: a block cannot have so many sectors.
-    pub fn set_multiple(&mut self, sectors: u8) -> Option<()> {
+    pub(crate) fn set_multiple(&mut self, sectors: u8) -> Option<()> {
         (sectors.count_ones() <= 1 && sectors <= MULTIPLE_SECTORS_MAX).then(|| self.multiple_sectors = sectors)
     }
 

@@ -35,44 +35,44 @@ const NO_DRIVE: u8 = 0x7f;
 
 /// Bits of GHC.
 pub(super) mod global {
-    pub const RESET: u32 = 1 << 0;
-    pub const INTERRUPTS: u32 = 1 << 1;
-    pub const AHCI_MODE: u32 = 1 << 31;
+    pub(crate) const RESET: u32 = 1 << 0;
+    pub(crate) const INTERRUPTS: u32 = 1 << 1;
+    pub(crate) const AHCI_MODE: u32 = 1 << 31;
 }
 
 /// Bits of PxIS and PxIE.
 pub(super) mod interrupt {
-    pub const REGISTER_FIS: u32 = 1 << 0;
-    pub const PIO_SETUP_FIS: u32 = 1 << 1;
-    pub const SET_DEVICE_BITS_FIS: u32 = 1 << 3;
-    pub const DESCRIPTOR_PROCESSED: u32 = 1 << 5;
-    pub const OVERFLOW: u32 = 1 << 24;
-    pub const INTERFACE_ERROR: u32 = 1 << 27;
-    pub const HOST_BUS_ERROR: u32 = 1 << 29;
-    pub const TASK_FILE_ERROR: u32 = 1 << 30;
-    pub const FATAL: u32 = INTERFACE_ERROR | HOST_BUS_ERROR | TASK_FILE_ERROR;
-    pub const ALL: u32 = 0xfdc0_00ff;
+    pub(crate) const REGISTER_FIS: u32 = 1 << 0;
+    pub(crate) const PIO_SETUP_FIS: u32 = 1 << 1;
+    pub(crate) const SET_DEVICE_BITS_FIS: u32 = 1 << 3;
+    pub(crate) const DESCRIPTOR_PROCESSED: u32 = 1 << 5;
+    pub(crate) const OVERFLOW: u32 = 1 << 24;
+    pub(crate) const INTERFACE_ERROR: u32 = 1 << 27;
+    pub(crate) const HOST_BUS_ERROR: u32 = 1 << 29;
+    pub(crate) const TASK_FILE_ERROR: u32 = 1 << 30;
+    pub(crate) const FATAL: u32 = INTERFACE_ERROR | HOST_BUS_ERROR | TASK_FILE_ERROR;
+    pub(crate) const ALL: u32 = 0xfdc0_00ff;
 }
 
 /// Bits of PxCMD.
 pub(super) mod command {
-    pub const START: u32 = 1 << 0;
-    pub const SPUN_UP_AND_POWERED: u32 = 0b11 << 1;
-    pub const OVERRIDE: u32 = 1 << 3;
-    pub const RECEIVE: u32 = 1 << 4;
-    pub const SLOT_SHIFT: u32 = 8;
-    pub const RECEIVING: u32 = 1 << 14;
-    pub const RUNNING: u32 = 1 << 15;
-    pub const ATAPI_AND_ITS_LED: u32 = 0b11 << 24;
+    pub(crate) const START: u32 = 1 << 0;
+    pub(crate) const SPUN_UP_AND_POWERED: u32 = 0b11 << 1;
+    pub(crate) const OVERRIDE: u32 = 1 << 3;
+    pub(crate) const RECEIVE: u32 = 1 << 4;
+    pub(crate) const SLOT_SHIFT: u32 = 8;
+    pub(crate) const RECEIVING: u32 = 1 << 14;
+    pub(crate) const RUNNING: u32 = 1 << 15;
+    pub(crate) const ATAPI_AND_ITS_LED: u32 = 0b11 << 24;
 }
 
 /// Fields of PxSCTL and PxSSTS.
 mod link {
-    pub const CONTROL: u32 = 0xfff;
-    pub const DETECTION: u32 = 0xf;
-    pub const OFFLINE: u32 = 4;
+    pub(super) const CONTROL: u32 = 0xfff;
+    pub(crate) const DETECTION: u32 = 0xf;
+    pub(crate) const OFFLINE: u32 = 4;
     /// Active, at 1.5 Gb/s, with a drive.
-    pub const UP: u32 = 0x113;
+    pub(super) const UP: u32 = 0x113;
 }
 
 /// What a write asks for beyond the registers.
@@ -107,7 +107,7 @@ pub(super) struct Registers {
 }
 
 impl Registers {
-    pub fn read(&self, offset: u32) -> u32 {
+    pub(super) fn read(&self, offset: u32) -> u32 {
         let flag = |is_set: bool, bit: u32| if is_set { bit } else { 0 };
         match offset {
             CAP => CAPABILITIES,
@@ -140,7 +140,7 @@ impl Registers {
     }
 
     /// Writes the bits in `mask`; `written` has no others.
-    pub fn write(&mut self, offset: u32, written: u32, mask: u32) -> Effect {
+    pub(super) fn write(&mut self, offset: u32, written: u32, mask: u32) -> Effect {
         let value = self.read(offset) & !mask | written;
         match offset {
             GHC if value & global::RESET != 0 => {
@@ -188,28 +188,28 @@ impl Registers {
     }
 
     /// The drive has sent its first FIS after a reset.
-    pub fn set_signature(&mut self, answer: Answer) {
+    pub(crate) fn set_signature(&mut self, answer: Answer) {
         (self.status, self.error) = (answer.status, answer.error);
         self.signature = (answer.lba as u32) << 8 | u32::from(answer.count);
     }
 
     /// Notes `causes`. True: one of them interrupts.
-    pub fn raise(&mut self, causes: u32) -> bool {
+    pub(super) fn raise(&mut self, causes: u32) -> bool {
         self.pending |= causes;
         self.halted |= causes & interrupt::FATAL != 0;
         self.interrupts_on && causes & self.enabled != 0
     }
 
-    pub fn interrupts(&self) -> bool {
+    pub(super) fn interrupts(&self) -> bool {
         self.interrupts_on && self.pending & self.enabled != 0
     }
 
-    pub fn has_work(&self) -> bool {
+    pub(crate) fn has_work(&self) -> bool {
         self.issued != 0 && !self.halted && self.has_link() && self.status & status::BUSY == 0
     }
 
     /// The next issued slot. They take turns, so none starves (AHCI 3.3.7, CCS).
-    pub fn take_slot(&mut self) -> u32 {
+    pub(crate) fn take_slot(&mut self) -> u32 {
         let first = self.current_slot.map_or(0, |slot| u32::from(slot) + 1);
         let slot = (first + self.issued.rotate_right(first).trailing_zeros()) % SLOTS;
         self.current_slot = Some(slot as u8);
@@ -217,17 +217,17 @@ impl Registers {
     }
 
     /// Where the command list is.
-    pub fn list(&self) -> u64 {
+    pub(super) fn list(&self) -> u64 {
         address(self.list)
     }
 
     /// Where received FISes go, if the driver wants them.
-    pub fn received(&self) -> Option<u64> {
+    pub(super) fn received(&self) -> Option<u64> {
         (self.command & command::RECEIVE != 0).then(|| address(self.received))
     }
 
     /// Whether saved registers keep what this module relies on.
-    pub fn is_possible(&self) -> bool {
+    pub(super) fn is_possible(&self) -> bool {
         self.list[0].is_multiple_of(LIST_ALIGNMENT)
             && self.received[0].is_multiple_of(RECEIVED_ALIGNMENT)
             && self.current_slot.is_none_or(|slot| u32::from(slot) < SLOTS)

@@ -2,7 +2,7 @@
 
 /// Registers 0, 2, 4, 6, 7, 8, 9 and the century: seconds, minutes, hours, day of the week (Sunday is 1), day, month, year.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Moment {
+pub(super) struct Moment {
     /// In this order; binary, hours from 0 to 23.
     pub fields: [u8; 8],
 }
@@ -13,7 +13,7 @@ const SECONDS: std::ops::RangeInclusive<i64> = 0..=253_402_300_799;
 
 impl Moment {
     /// The moment `seconds` after 1970 began. Later than the year 9999 it begins anew.
-    pub fn new(seconds: i64) -> Self {
+    pub(super) fn new(seconds: i64) -> Self {
         let seconds = seconds.rem_euclid(SECONDS.end() + 1);
         let (days, second) = (seconds / DAY_SECONDS, seconds % DAY_SECONDS);
         let mut year = 1970 + days / 366;
@@ -42,7 +42,7 @@ impl Moment {
     }
 
     /// Seconds since 1970 began. What is too much in a field goes into the next, as in `mktime`.
-    pub fn seconds(&self) -> i64 {
+    pub(super) fn seconds(&self) -> i64 {
         let [second, minute, hour, _, day, month, year, century] = self.fields.map(i64::from);
         let year = century * 100 + year + (month - 1).div_euclid(12);
         let month = (month - 1).rem_euclid(12) + 1;

@@ -5,7 +5,7 @@
 //! interrupts (periodic, alarm, and after each update) are in [`registers`].
 
 mod clock;
-pub mod registers;
+pub(crate) mod registers;
 
 #[cfg(test)]
 mod test;
@@ -20,7 +20,7 @@ const VERSION: u8 = 1;
 
 /// The clock: ports 0x70 and 0x71, and one interrupt output.
 #[derive(Debug)]
-pub struct Cmos {
+pub(crate) struct Cmos {
     registers: Registers,
     /// As after power on. Not state: it follows from the definition.
     initial: Registers,
@@ -30,10 +30,10 @@ pub struct Cmos {
 
 impl Cmos {
     /// Interrupt output.
-    pub const IRQ: u8 = 0;
+    pub(crate) const IRQ: u8 = 0;
 
     /// A clock after power on, in a machine with this RAM: one block from address 0 on, and perhaps one above 4 GiB.
-    pub fn new(ram: &[MemoryBlock]) -> Self {
+    pub(crate) fn new(ram: &[MemoryBlock]) -> Self {
         let bytes = |number: usize| ram.get(number).map_or(0, |block| block.bytes);
         let initial = Registers::new(bytes(0), bytes(1));
         Cmos {

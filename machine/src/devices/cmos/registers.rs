@@ -5,39 +5,39 @@ use crate::AgreedTime;
 use serde::{Deserialize, Serialize};
 
 /// Seconds, minutes, hours, day of the week, day, month, year, century.
-pub const TIME: [u8; 8] = [0x00, 0x02, 0x04, 0x06, 0x07, 0x08, 0x09, 0x32];
+pub(crate) const TIME: [u8; 8] = [0x00, 0x02, 0x04, 0x06, 0x07, 0x08, 0x09, 0x32];
 /// Seconds, minutes and hours of the alarm; from 0xc0 on any value fits.
-pub const ALARM: [u8; 3] = [0x01, 0x03, 0x05];
+pub(crate) const ALARM: [u8; 3] = [0x01, 0x03, 0x05];
 /// Of each of them: how many seconds one is, and how many there are.
 const ALARM_UNITS: [(i64, i64); 3] = [(1, 60), (60, 60), (3600, 24)];
 const HOURS: u8 = 0x04;
 const ALARM_HOURS: u8 = 0x05;
 const ALARM_ANY: u8 = 0xc0;
 /// The rate of the periodic interrupt, and whether an update is near.
-pub const REGISTER_A: u8 = 0x0a;
+pub(crate) const REGISTER_A: u8 = 0x0a;
 const A_UPDATE: u8 = 0x80;
 const A_RATE: u8 = 0x0f;
 /// Enables, and formats.
-pub const REGISTER_B: u8 = 0x0b;
+pub(crate) const REGISTER_B: u8 = 0x0b;
 /// B: the time stands still while it is set.
-pub const B_SET: u8 = 0x80;
+pub(crate) const B_SET: u8 = 0x80;
 /// B: numbers are binary, not decimal.
-pub const B_BINARY: u8 = 0x04;
+pub(crate) const B_BINARY: u8 = 0x04;
 /// B: hours are from 0 to 23, not from 1 to 12.
-pub const B_24_HOURS: u8 = 0x02;
+pub(crate) const B_24_HOURS: u8 = 0x02;
 /// Why the interrupt is raised; reading clears it.
-pub const REGISTER_C: u8 = 0x0c;
+pub(crate) const REGISTER_C: u8 = 0x0c;
 /// C: the interrupt is raised.
-pub const C_RAISED: u8 = 0x80;
+pub(crate) const C_RAISED: u8 = 0x80;
 /// B and C: a period is over.
-pub const PERIOD: u8 = 0x40;
+pub(crate) const PERIOD: u8 = 0x40;
 /// B and C: the alarm's time has come.
-pub const ALARMED: u8 = 0x20;
+pub(crate) const ALARMED: u8 = 0x20;
 /// B and C: a second is over.
-pub const UPDATED: u8 = 0x10;
+pub(crate) const UPDATED: u8 = 0x10;
 const REASONS: u8 = PERIOD | ALARMED | UPDATED;
 /// The battery is good.
-pub const REGISTER_D: u8 = 0x0d;
+pub(crate) const REGISTER_D: u8 = 0x0d;
 const D_VALID: u8 = 0x80;
 
 const MEMORY_BYTES: usize = 128;
@@ -51,7 +51,7 @@ const OFFSET_SECONDS_MAX: u64 = 1 << 40;
 
 /// Every field is state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Registers {
+pub(crate) struct Registers {
     address: u8,
     /// The alarm, registers A and B, and what firmware and guest keep here.
     memory: Vec<u8>,

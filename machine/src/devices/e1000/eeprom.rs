@@ -31,7 +31,7 @@ fn word([a, b, c, d, e, f]: [u8; 6], address: usize) -> u16 {
 }
 
 /// What EERD holds after this `request`.
-pub fn answer(mac: [u8; 6], request: u32) -> u32 {
+pub(super) fn answer(mac: [u8; 6], request: u32) -> u32 {
     let address = request & 0xff00;
     match request & START {
         0 => address,
@@ -41,7 +41,7 @@ pub fn answer(mac: [u8; 6], request: u32) -> u32 {
 
 /// EECD. Every field is state.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub struct Wires {
+pub(super) struct Wires {
     levels: u32,
     /// Rising edges of the clock since the EEPROM was selected.
     edges: u16,
@@ -49,7 +49,7 @@ pub struct Wires {
 }
 
 impl Wires {
-    pub fn read(&self, mac: [u8; 6]) -> u32 {
+    pub(super) fn read(&self, mac: [u8; 6]) -> u32 {
         let sent = self
             .edges
             .checked_sub(COMMAND_BITS + 1)
@@ -59,7 +59,7 @@ impl Wires {
         self.levels | GRANTED_AND_PRESENT | if is_high { DATA_OUT } else { 0 }
     }
 
-    pub fn write(&mut self, levels: u32) {
+    pub(super) fn write(&mut self, levels: u32) {
         if levels & SELECT == 0 {
             (self.edges, self.command) = (0, 0);
         } else if levels & !self.levels & CLOCK != 0 && (self.edges != 0 || levels & DATA_IN != 0) {

@@ -34,26 +34,26 @@ const REGISTERS: [(usize, u16, bool); 13] = [
 
 /// Every field is state.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Phy {
+pub(super) struct Phy {
     values: [u16; REGISTERS.len()],
     /// When the negotiation that a driver began ends.
     pub negotiated: Option<AgreedTime>,
 }
 
 impl Phy {
-    pub fn new() -> Self {
+    pub(super) fn new() -> Self {
         Phy {
             values: REGISTERS.map(|(_, value, _)| value),
             negotiated: None,
         }
     }
 
-    pub fn negotiate(&mut self, now: AgreedTime) {
+    pub(crate) fn negotiate(&mut self, now: AgreedTime) {
         self.negotiated = Some(AgreedTime(now.0 + NEGOTIATION_NS));
     }
 
     /// What MDIC holds after this `request`.
-    pub fn answer(&mut self, request: u32, now: AgreedTime) -> u32 {
+    pub(super) fn answer(&mut self, request: u32, now: AgreedTime) -> u32 {
         if request >> 21 & 31 != ADDRESS {
             return request | READY | ERROR;
         }

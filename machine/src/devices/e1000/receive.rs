@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 
 /// They fill the window of a fast connection.
-pub const WAITING_MAX: usize = 2048;
+pub(super) const WAITING_MAX: usize = 2048;
 const PADDED_BYTES: usize = 60;
 
 /// RCTL.
@@ -35,12 +35,12 @@ const FRAME_ARRIVED: u32 = 1 << 7;
 
 /// Every field is state.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub struct Receiver {
+pub(super) struct Receiver {
     waiting: VecDeque<Vec<u8>>,
 }
 
 impl Receiver {
-    pub fn is_sound(&self, mtu: Mtu) -> bool {
+    pub(super) fn is_sound(&self, mtu: Mtu) -> bool {
         self.waiting.len() <= WAITING_MAX
             && self
                 .waiting
@@ -48,12 +48,12 @@ impl Receiver {
                 .all(|frame| mtu.frame_bytes().contains(&frame.len()))
     }
 
-    pub fn waiting(&self) -> u64 {
+    pub(super) fn waiting(&self) -> u64 {
         self.waiting.len() as u64
     }
 
     /// See [`Device::room_for`](crate::devices::Device::room_for).
-    pub fn room_for(&self, frames: Offered<'_, '_>, mtu: Mtu, registers: &Registers) -> usize {
+    pub(super) fn room_for(&self, frames: Offered<'_, '_>, mtu: Mtu, registers: &Registers) -> usize {
         let queue = Queue {
             waiting: &self.waiting,
             frames_max: WAITING_MAX,
@@ -67,7 +67,7 @@ impl Receiver {
     }
 
     /// A frame or a large segment arrives. Returns why it is lost, if it is.
-    pub fn queue(&mut self, frame: &[u8], mtu: Mtu, registers: &mut Registers) -> Option<Loss> {
+    pub(super) fn queue(&mut self, frame: &[u8], mtu: Mtu, registers: &mut Registers) -> Option<Loss> {
         if !registers.has(RCTL, ENABLED) {
             return Some(Loss::Down);
         }
@@ -94,7 +94,7 @@ impl Receiver {
     }
 
     /// Gives the guest the frames for which it has buffers.
-    pub fn run(&mut self, registers: &mut Registers, cx: &mut Context<'_>) {
+    pub(super) fn run(&mut self, registers: &mut Registers, cx: &mut Context<'_>) {
         let control = registers.get(RCTL);
         let buffer_bytes = if control & LARGE_BUFFERS == 0 { 2048 } else { 32_768 } >> (control >> 16 & 3);
         while let Some(frame) = self

@@ -3,57 +3,57 @@
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-pub const CTRL: u32 = 0x0000;
-pub const STATUS: u32 = 0x0008;
-pub const EECD: u32 = 0x0010;
-pub const EERD: u32 = 0x0014;
-pub const MDIC: u32 = 0x0020;
-pub const VET: u32 = 0x0038;
-pub const ICR: u32 = 0x00c0;
-pub const ICS: u32 = 0x00c8;
-pub const IMS: u32 = 0x00d0;
-pub const IMC: u32 = 0x00d8;
-pub const RCTL: u32 = 0x0100;
-pub const TCTL: u32 = 0x0400;
+pub(super) const CTRL: u32 = 0x0000;
+pub(super) const STATUS: u32 = 0x0008;
+pub(crate) const EECD: u32 = 0x0010;
+pub(crate) const EERD: u32 = 0x0014;
+pub(crate) const MDIC: u32 = 0x0020;
+pub(crate) const VET: u32 = 0x0038;
+pub(super) const ICR: u32 = 0x00c0;
+pub(crate) const ICS: u32 = 0x00c8;
+pub(crate) const IMS: u32 = 0x00d0;
+pub(crate) const IMC: u32 = 0x00d8;
+pub(crate) const RCTL: u32 = 0x0100;
+pub(crate) const TCTL: u32 = 0x0400;
 const LEDCTL: u32 = 0x0e00;
 const PBA: u32 = 0x1000;
-pub const RXCSUM: u32 = 0x5000;
-pub const MTA: u32 = 0x5200;
-pub const RA: u32 = 0x5400;
-pub const VFTA: u32 = 0x5600;
+pub(crate) const RXCSUM: u32 = 0x5000;
+pub(crate) const MTA: u32 = 0x5200;
+pub(super) const RA: u32 = 0x5400;
+pub(crate) const VFTA: u32 = 0x5600;
 
 /// A read clears each of these (13.7).
-pub const STATISTICS: std::ops::Range<u32> = 0x4000..0x4100;
-pub const MISSED: u32 = 0x4010;
+pub(crate) const STATISTICS: std::ops::Range<u32> = 0x4000..0x4100;
+pub(crate) const MISSED: u32 = 0x4010;
 /// Good and all frames, then good and all bytes.
-pub const RECEIVED: [u32; 4] = [0x4074, 0x40d0, 0x4088, 0x40c0];
-pub const SENT: [u32; 4] = [0x4080, 0x40d4, 0x4090, 0x40c8];
+pub(super) const RECEIVED: [u32; 4] = [0x4074, 0x40d0, 0x4088, 0x40c0];
+pub(crate) const SENT: [u32; 4] = [0x4080, 0x40d4, 0x4090, 0x40c8];
 
 /// CTRL: the NIC inserts and strips VLAN tags.
-pub const HANDLES_TAGS: u32 = 1 << 30;
+pub(crate) const HANDLES_TAGS: u32 = 1 << 30;
 /// RCTL and TCTL.
-pub const ENABLED: u32 = 1 << 1;
+pub(crate) const ENABLED: u32 = 1 << 1;
 /// The upper word of a receive address.
-pub const ADDRESS_VALID: u32 = 1 << 31;
+pub(crate) const ADDRESS_VALID: u32 = 1 << 31;
 
-pub const DESCRIPTOR_BYTES: usize = 16;
+pub(crate) const DESCRIPTOR_BYTES: usize = 16;
 /// Where a descriptor has its status, and the bit that gives it back.
-pub const STATUS_AT: usize = 12;
-pub const DONE: u8 = 1;
+pub(crate) const STATUS_AT: usize = 12;
+pub(super) const DONE: u8 = 1;
 /// Where a frame has its VLAN tag.
-pub const TAG_AT: usize = 12;
-pub const FCS_BYTES: usize = 4;
+pub(crate) const TAG_AT: usize = 12;
+pub(crate) const FCS_BYTES: usize = 4;
 
 /// The first registers of the rings, which have their addresses, and the offsets of the others.
-pub const RX: u32 = 0x2800;
-pub const TX: u32 = 0x3800;
-pub const LENGTH: u32 = 0x08;
-pub const HEAD: u32 = 0x10;
-pub const TAIL: u32 = 0x18;
+pub(crate) const RX: u32 = 0x2800;
+pub(crate) const TX: u32 = 0x3800;
+pub(super) const LENGTH: u32 = 0x08;
+pub(super) const HEAD: u32 = 0x10;
+pub(super) const TAIL: u32 = 0x18;
 
 /// Those that are not zero, by their offsets.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct Registers(BTreeMap<u32, u32>);
+pub(super) struct Registers(BTreeMap<u32, u32>);
 
 /// The bits that a driver can write. Those for flow control, interrupt delays and wake-up have no effect.
 fn writable(offset: u32) -> u32 {
@@ -73,7 +73,7 @@ fn writable(offset: u32) -> u32 {
 
 impl Registers {
     /// After a reset. The link is always up, with 1 Gbit/s in full duplex.
-    pub fn new([a, b, c, d, e, f]: [u8; 6]) -> Self {
+    pub(super) fn new([a, b, c, d, e, f]: [u8; 6]) -> Self {
         Registers(BTreeMap::from([
             (CTRL, 0x0014_0240),
             (STATUS, 0x8008_0783),
@@ -85,21 +85,21 @@ impl Registers {
         ]))
     }
 
-    pub fn get(&self, offset: u32) -> u32 {
+    pub(super) fn get(&self, offset: u32) -> u32 {
         self.0.get(&offset).copied().unwrap_or(0)
     }
 
-    pub fn has(&self, offset: u32, bits: u32) -> bool {
+    pub(super) fn has(&self, offset: u32, bits: u32) -> bool {
         self.get(offset) & bits != 0
     }
 
     /// Two registers as one.
-    pub fn wide(&self, offset: u32) -> u64 {
+    pub(super) fn wide(&self, offset: u32) -> u64 {
         u64::from(self.get(offset + 4)) << 32 | u64::from(self.get(offset))
     }
 
     /// Returns the value before.
-    pub fn set(&mut self, offset: u32, value: u32) -> u32 {
+    pub(super) fn set(&mut self, offset: u32, value: u32) -> u32 {
         let before = match value {
             0 => self.0.remove(&offset),
             _ => self.0.insert(offset, value),
@@ -108,32 +108,32 @@ impl Registers {
     }
 
     /// A driver writes.
-    pub fn write(&mut self, offset: u32, value: u32) {
+    pub(super) fn write(&mut self, offset: u32, value: u32) {
         self.set(offset, self.get(offset) & !writable(offset) | value & writable(offset));
     }
 
-    pub fn interrupt(&mut self, causes: u32) {
+    pub(super) fn interrupt(&mut self, causes: u32) {
         self.set(ICR, self.get(ICR) | causes);
     }
 
-    pub fn add(&mut self, counter: u32, count: usize) {
+    pub(super) fn add(&mut self, counter: u32, count: usize) {
         self.set(counter, self.get(counter).saturating_add(count as u32));
     }
 
     /// Counts a frame of so many `bytes` without its FCS.
-    pub fn count(&mut self, counters: [u32; 4], bytes: usize) {
+    pub(super) fn count(&mut self, counters: [u32; 4], bytes: usize) {
         for (counter, count) in counters.into_iter().zip([1, 1, bytes + FCS_BYTES, bytes + FCS_BYTES]) {
             self.add(counter, count);
         }
     }
 
     /// How many descriptors `ring` has.
-    pub fn size(&self, ring: u32) -> u32 {
+    pub(super) fn size(&self, ring: u32) -> u32 {
         self.get(ring + LENGTH) / DESCRIPTOR_BYTES as u32
     }
 
     /// How many of them the NIC may use. It leaves a ring alone whose head or tail is outside.
-    pub fn available(&self, ring: u32) -> u32 {
+    pub(super) fn available(&self, ring: u32) -> u32 {
         let (size, head, tail) = (self.size(ring), self.get(ring + HEAD), self.get(ring + TAIL));
         if head < size && tail <= size {
             (tail + size - head) % size
@@ -143,7 +143,7 @@ impl Registers {
     }
 
     /// Takes one that is available, and returns its address.
-    pub fn take(&mut self, ring: u32) -> u64 {
+    pub(super) fn take(&mut self, ring: u32) -> u64 {
         let head = self.set(ring + HEAD, (self.get(ring + HEAD) + 1) % self.size(ring));
         (self.wide(ring) & !15).wrapping_add(u64::from(head) * DESCRIPTOR_BYTES as u64)
     }

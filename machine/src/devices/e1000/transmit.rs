@@ -63,7 +63,7 @@ impl Descriptor {
 
 /// Every field is state.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub struct Transmitter {
+pub(super) struct Transmitter {
     /// The last contexts without and with segmentation.
     contexts: [Descriptor; 2],
     /// The first descriptor of the frame that is being gathered, and its bytes so far.
@@ -80,19 +80,19 @@ fn has_work(registers: &Registers) -> bool {
 
 impl Transmitter {
     /// A reset forgives no work.
-    pub fn after_reset(&self) -> Self {
+    pub(crate) fn after_reset(&self) -> Self {
         Transmitter {
             pace: self.pace,
             ..Transmitter::default()
         }
     }
 
-    pub fn next_event(&self, registers: &Registers) -> Option<AgreedTime> {
+    pub(super) fn next_event(&self, registers: &Registers) -> Option<AgreedTime> {
         has_work(registers).then(|| self.pace.opens_at())
     }
 
     /// Works through the ring as far as the pace allows.
-    pub fn run(&mut self, registers: &mut Registers, mtu: Mtu, cx: &mut Context<'_>) {
+    pub(super) fn run(&mut self, registers: &mut Registers, mtu: Mtu, cx: &mut Context<'_>) {
         while has_work(registers) && self.pace.is_open(cx.at()) {
             let (address, mut descriptor) = (registers.take(TX), Descriptor::default());
             self.is_broken |= cx.memory().read_memory(address, &mut descriptor.0).is_err();

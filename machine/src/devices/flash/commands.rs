@@ -13,13 +13,13 @@ pub const READ_IDENTITY: u8 = 0x90;
 /// Reads give the table that describes the chips.
 pub const QUERY: u8 = 0x98;
 /// Reads give the status.
-pub const READ_STATUS: u8 = 0x70;
+pub(crate) const READ_STATUS: u8 = 0x70;
 /// Forgets errors; reads give the contents.
-pub const CLEAR_STATUS: u8 = 0x50;
+pub(crate) const CLEAR_STATUS: u8 = 0x50;
 /// The next write is data.
 pub const PROGRAM: u8 = 0x40;
 /// The same.
-pub const PROGRAM_TOO: u8 = 0x10;
+pub(crate) const PROGRAM_TOO: u8 = 0x10;
 /// The next writes are: words less one, so many words, and [`CONFIRM`].
 pub const PROGRAM_BUFFER: u8 = 0xe8;
 /// [`CONFIRM`] follows, and sets all bits of the block.
@@ -34,7 +34,7 @@ const READ_ARRAY_AMD: u8 = 0xf0;
 /// Status: no operation is under way.
 pub const READY: u8 = 0x80;
 /// Status: the commands were out of order.
-pub const SEQUENCE_ERROR: u8 = 0x30;
+pub(crate) const SEQUENCE_ERROR: u8 = 0x30;
 
 /// Manufacturer and device of QEMU's chips.
 const IDENTITY: [u8; 2] = [0x89, 0x18];

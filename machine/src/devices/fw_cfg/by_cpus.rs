@@ -7,7 +7,7 @@ use crate::devices::{Context, Device, DeviceInput, DeviceStateError, decode_stat
 /// Version 1: both numbers, and the state of the device that is in use.
 const VERSION: u8 = 1;
 
-pub struct ByCpus {
+pub(crate) struct ByCpus {
     /// For one vCPU, for two, and so on.
     each: Vec<FwCfg>,
     started: u8,
@@ -15,7 +15,7 @@ pub struct ByCpus {
 }
 
 impl ByCpus {
-    pub fn new(cpus: Cpus, items: impl Fn(Cpus) -> Items) -> Self {
+    pub(crate) fn new(cpus: Cpus, items: impl Fn(Cpus) -> Items) -> Self {
         let device = |boot| FwCfg::new(View::Ports, items(Cpus { boot, ..cpus }));
         ByCpus {
             each: (1..=cpus.max).map(device).collect(),

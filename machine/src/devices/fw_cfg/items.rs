@@ -26,7 +26,7 @@ const NAME_BYTES: usize = 56;
 
 /// The items.
 #[derive(Debug, Clone)]
-pub struct Items {
+pub(crate) struct Items {
     items: BTreeMap<u16, Vec<u8>>,
     /// Of the files: name, number and length.
     directory: Vec<(&'static str, u16, u32)>,
@@ -34,7 +34,7 @@ pub struct Items {
 
 impl Items {
     /// Those that every board with one CPU has.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let mut items = Items {
             items: BTreeMap::new(),
             directory: Vec::new(),
@@ -62,7 +62,7 @@ impl Items {
 
     /// Adds a file. The name and the contents are a board's, so too long ones are our own mistake.
     #[must_use]
-    pub fn with_file(mut self, name: &'static str, contents: Vec<u8>) -> Self {
+    pub(crate) fn with_file(mut self, name: &'static str, contents: Vec<u8>) -> Self {
         assert!(name.len() < NAME_BYTES && contents.len() <= super::ITEM_BYTES_MAX);
         let number = FILES + self.directory.len() as u16;
         self.directory.push((name, number, contents.len() as u32));

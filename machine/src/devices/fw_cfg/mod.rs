@@ -19,16 +19,16 @@ mod items;
 #[cfg(test)]
 mod test;
 
-pub use items::Items;
+pub(crate) use items::Items;
 
 use super::{Context, Device, DeviceStateError, decode_state, encode_state, name_state};
 use crate::AgreedTime;
 use serde::{Deserialize, Serialize};
 
 /// Longest item.
-pub const ITEM_BYTES_MAX: usize = 256 << 10;
+pub(crate) const ITEM_BYTES_MAX: usize = 256 << 10;
 /// How long a DMA request takes: more than a host needs to copy the longest item.
-pub const REQUEST_NS: u64 = 50_000;
+pub(crate) const REQUEST_NS: u64 = 50_000;
 
 /// What the register for DMA addresses reads as.
 const DMA_SIGNATURE: [u8; 8] = *b"QEMU CFG";
@@ -49,7 +49,7 @@ const VERSION: u8 = 1;
 
 /// How a guest reaches the registers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum View {
+pub(crate) enum View {
     /// By ports, with a little-endian selector.
     Ports,
     /// By memory accesses, with a big-endian selector.
@@ -77,7 +77,7 @@ impl View {
 
 /// The device: 12 bytes of ports or 24 of memory, without interrupts.
 #[derive(Debug)]
-pub struct FwCfg {
+pub(crate) struct FwCfg {
     view: View,
     items: Items,
     registers: Registers,
@@ -97,7 +97,7 @@ struct Registers {
 
 impl FwCfg {
     /// A device with `items`, after power on.
-    pub fn new(view: View, items: Items) -> Self {
+    pub(crate) fn new(view: View, items: Items) -> Self {
         FwCfg {
             view,
             items,

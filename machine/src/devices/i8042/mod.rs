@@ -29,58 +29,58 @@ const COMMAND: u32 = 4;
 const BYTE_NS: u64 = 1_000_000;
 
 mod status {
-    pub const FULL: u8 = 1 << 0;
-    pub const SYSTEM: u8 = 1 << 2;
-    pub const WROTE_COMMAND: u8 = 1 << 3;
-    pub const UNLOCKED: u8 = 1 << 4;
-    pub const FROM_MOUSE: u8 = 1 << 5;
+    pub(super) const FULL: u8 = 1 << 0;
+    pub(super) const SYSTEM: u8 = 1 << 2;
+    pub(crate) const WROTE_COMMAND: u8 = 1 << 3;
+    pub(crate) const UNLOCKED: u8 = 1 << 4;
+    pub(crate) const FROM_MOUSE: u8 = 1 << 5;
 }
 
 /// Bits of the "controller command byte".
 mod mode {
-    pub const KEYBOARD_INTERRUPT: u8 = 1 << 0;
-    pub const MOUSE_INTERRUPT: u8 = 1 << 1;
-    pub const KEYBOARD_OFF: u8 = 1 << 4;
-    pub const MOUSE_OFF: u8 = 1 << 5;
-    pub const TRANSLATE: u8 = 1 << 6;
+    pub(crate) const KEYBOARD_INTERRUPT: u8 = 1 << 0;
+    pub(crate) const MOUSE_INTERRUPT: u8 = 1 << 1;
+    pub(crate) const KEYBOARD_OFF: u8 = 1 << 4;
+    pub(crate) const MOUSE_OFF: u8 = 1 << 5;
+    pub(crate) const TRANSLATE: u8 = 1 << 6;
 }
 
 mod output_port {
-    pub const NO_RESET: u8 = 1 << 0;
-    pub const A20: u8 = 1 << 1;
+    pub(crate) const NO_RESET: u8 = 1 << 0;
+    pub(crate) const A20: u8 = 1 << 1;
     /// Clock and data of both cables.
-    pub const IDLE_LINES: u8 = 0xcc;
+    pub(crate) const IDLE_LINES: u8 = 0xcc;
 }
 
 mod command {
-    pub const READ_MODE: u8 = 0x20;
-    pub const WRITE_MODE: u8 = 0x60;
-    pub const DISABLE_MOUSE: u8 = 0xa7;
-    pub const ENABLE_MOUSE: u8 = 0xa8;
-    pub const TEST_MOUSE: u8 = 0xa9;
-    pub const SELF_TEST: u8 = 0xaa;
-    pub const TEST_KEYBOARD: u8 = 0xab;
-    pub const DISABLE_KEYBOARD: u8 = 0xad;
-    pub const ENABLE_KEYBOARD: u8 = 0xae;
-    pub const READ_INPUT_PORT: u8 = 0xc0;
-    pub const READ_OUTPUT_PORT: u8 = 0xd0;
-    pub const WRITE_OUTPUT_PORT: u8 = 0xd1;
-    pub const ECHO_AS_KEYBOARD: u8 = 0xd2;
-    pub const ECHO_AS_MOUSE: u8 = 0xd3;
-    pub const WRITE_MOUSE: u8 = 0xd4;
-    pub const DISABLE_A20: u8 = 0xdd;
-    pub const ENABLE_A20: u8 = 0xdf;
+    pub(crate) const READ_MODE: u8 = 0x20;
+    pub(crate) const WRITE_MODE: u8 = 0x60;
+    pub(crate) const DISABLE_MOUSE: u8 = 0xa7;
+    pub(crate) const ENABLE_MOUSE: u8 = 0xa8;
+    pub(crate) const TEST_MOUSE: u8 = 0xa9;
+    pub(crate) const SELF_TEST: u8 = 0xaa;
+    pub(crate) const TEST_KEYBOARD: u8 = 0xab;
+    pub(crate) const DISABLE_KEYBOARD: u8 = 0xad;
+    pub(crate) const ENABLE_KEYBOARD: u8 = 0xae;
+    pub(crate) const READ_INPUT_PORT: u8 = 0xc0;
+    pub(crate) const READ_OUTPUT_PORT: u8 = 0xd0;
+    pub(crate) const WRITE_OUTPUT_PORT: u8 = 0xd1;
+    pub(crate) const ECHO_AS_KEYBOARD: u8 = 0xd2;
+    pub(crate) const ECHO_AS_MOUSE: u8 = 0xd3;
+    pub(crate) const WRITE_MOUSE: u8 = 0xd4;
+    pub(crate) const DISABLE_A20: u8 = 0xdd;
+    pub(crate) const ENABLE_A20: u8 = 0xdf;
     /// From here on: pulses those of the output port's low four bits that are 0 in the command.
-    pub const PULSE: u8 = 0xf0;
+    pub(crate) const PULSE: u8 = 0xf0;
 }
 
 mod reply {
-    pub const NO_ERROR: u8 = 0x00;
-    pub const CONTROLLER_PASSED: u8 = 0x55;
-    pub const INPUT_PORT_UNLOCKED: u8 = 0x80;
-    pub const DEVICE_PASSED: u8 = 0xaa;
-    pub const ACK: u8 = 0xfa;
-    pub const RESEND: u8 = 0xfe;
+    pub(crate) const NO_ERROR: u8 = 0x00;
+    pub(crate) const CONTROLLER_PASSED: u8 = 0x55;
+    pub(crate) const INPUT_PORT_UNLOCKED: u8 = 0x80;
+    pub(crate) const DEVICE_PASSED: u8 = 0xaa;
+    pub(super) const ACK: u8 = 0xfa;
+    pub(crate) const RESEND: u8 = 0xfe;
 }
 
 /// Whose byte it is. The controller's own count as the keyboard's.
@@ -121,9 +121,9 @@ impl Default for I8042 {
 
 impl I8042 {
     /// Interrupt output: a byte of the keyboard or the controller can be read.
-    pub const KEYBOARD_IRQ: u8 = 0;
+    pub(crate) const KEYBOARD_IRQ: u8 = 0;
     /// Interrupt output: a byte of the mouse can be read.
-    pub const MOUSE_IRQ: u8 = 1;
+    pub(crate) const MOUSE_IRQ: u8 = 1;
 
     /// A controller after power on.
     pub fn new() -> Self {

@@ -25,7 +25,7 @@ impl Lan9118 {
     }
 
     /// Frames the guest never got: bad length, receiver off, filtered by address, queue full, in this order.
-    pub fn frames_lost(&self) -> [u64; 4] {
+    pub(crate) fn frames_lost(&self) -> [u64; 4] {
         let counters = &self.controller.receiver.counters;
         [
             counters.bad_length,

@@ -7,11 +7,11 @@
 //! A transmitted byte leaves at once. Received bytes wait in a queue in front of the port and enter as the guest reads, so a
 //! guest that reads slowly loses nothing up to [`registers::QUEUE_BYTES_MAX`].
 
-pub mod registers;
+pub(crate) mod registers;
 mod state;
 mod wiring;
 
 #[cfg(test)]
 mod test;
 
-pub use wiring::Ns16550;
+pub(crate) use wiring::Ns16550;

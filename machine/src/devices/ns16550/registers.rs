@@ -6,60 +6,60 @@ use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 
 /// Received byte (read), byte to send (write); low byte of the divisor while [`LCR_DIVISOR`] is set.
-pub const DATA: u32 = 0;
+pub(crate) const DATA: u32 = 0;
 /// Interrupt enables; high byte of the divisor.
-pub const IER: u32 = 1;
+pub(crate) const IER: u32 = 1;
 /// Why the interrupt is raised (read), FIFO control (write).
-pub const IIR: u32 = 2;
+pub(crate) const IIR: u32 = 2;
 /// Format of the line.
-pub const LCR: u32 = 3;
+pub(crate) const LCR: u32 = 3;
 /// Modem control.
-pub const MCR: u32 = 4;
+pub(crate) const MCR: u32 = 4;
 /// Status of the line; read-only.
-pub const LSR: u32 = 5;
+pub(crate) const LSR: u32 = 5;
 /// Status of the modem; read-only.
-pub const MSR: u32 = 6;
+pub(crate) const MSR: u32 = 6;
 /// A byte for the guest.
-pub const SCR: u32 = 7;
+pub(crate) const SCR: u32 = 7;
 
 /// IER: a received byte raises an interrupt.
-pub const IER_RECEIVED: u8 = 1 << 0;
+pub(crate) const IER_RECEIVED: u8 = 1 << 0;
 /// IER: the transmitter's being empty does.
-pub const IER_EMPTY: u8 = 1 << 1;
+pub(crate) const IER_EMPTY: u8 = 1 << 1;
 const IER_WRITABLE: u8 = 0x0f;
 /// LCR: the first two registers are the divisor.
-pub const LCR_DIVISOR: u8 = 1 << 7;
+pub(crate) const LCR_DIVISOR: u8 = 1 << 7;
 /// MCR: on a PC, the interrupt output is connected.
-pub const MCR_OUT2: u8 = 1 << 3;
+pub(crate) const MCR_OUT2: u8 = 1 << 3;
 /// MCR: what is sent is received.
-pub const MCR_LOOP: u8 = 1 << 4;
+pub(crate) const MCR_LOOP: u8 = 1 << 4;
 const MCR_WRITABLE: u8 = 0x1f;
 /// LSR: a received byte waits.
-pub const LSR_RECEIVED: u8 = 1 << 0;
+pub(crate) const LSR_RECEIVED: u8 = 1 << 0;
 /// LSR: there is room to send, and everything is sent.
-pub const LSR_EMPTY: u8 = 0b11 << 5;
+pub(crate) const LSR_EMPTY: u8 = 0b11 << 5;
 /// MSR: clear to send, data set ready, carrier detected.
 const MSR_TERMINAL: u8 = 0xb0;
 
 /// IIR: no interrupt.
-pub const IIR_NONE: u8 = 1;
+pub(crate) const IIR_NONE: u8 = 1;
 /// IIR: the transmitter is empty.
-pub const IIR_EMPTY: u8 = 2;
+pub(crate) const IIR_EMPTY: u8 = 2;
 /// IIR: a byte was received.
-pub const IIR_RECEIVED: u8 = 4;
+pub(crate) const IIR_RECEIVED: u8 = 4;
 const IIR_FIFOS: u8 = 0xc0;
 const FCR_ENABLE: u8 = 1;
 const FCR_CLEAR_RECEIVER: u8 = 2;
 
 /// Bytes that may wait in front of the port: a generous paste into a console. More are dropped, as on a line without
 /// flow control.
-pub const QUEUE_BYTES_MAX: usize = 64 * 1024;
+pub(crate) const QUEUE_BYTES_MAX: usize = 64 * 1024;
 /// Bytes the port sends itself that wait: its FIFO's size.
-pub const LOOP_BYTES_MAX: usize = 16;
+pub(crate) const LOOP_BYTES_MAX: usize = 16;
 
 /// The register block. Every field is state.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Registers {
+pub(crate) struct Registers {
     pub(super) ier: u8,
     pub(super) lcr: u8,
     pub(super) mcr: u8,
@@ -94,7 +94,7 @@ impl Registers {
     }
 
     /// Guest reads a register.
-    pub fn read(&mut self, offset: u32) -> u8 {
+    pub(crate) fn read(&mut self, offset: u32) -> u8 {
         let divisor = self.lcr & LCR_DIVISOR != 0;
         match offset {
             DATA if divisor => self.divisor as u8,
@@ -119,7 +119,7 @@ impl Registers {
     }
 
     /// Guest writes a register. Returns the byte that leaves on the line, if one does.
-    pub fn write(&mut self, offset: u32, value: u8) -> Option<u8> {
+    pub(crate) fn write(&mut self, offset: u32, value: u8) -> Option<u8> {
         let divisor = self.lcr & LCR_DIVISOR != 0;
         match offset {
             DATA if divisor => self.divisor = self.divisor & 0xff00 | u16::from(value),
@@ -159,7 +159,7 @@ impl Registers {
     }
 
     /// Bytes arrive on the line. What does not fit the queue is dropped and counted.
-    pub fn offer(&mut self, bytes: &[u8]) {
+    pub(crate) fn offer(&mut self, bytes: &[u8]) {
         let room = QUEUE_BYTES_MAX - self.queue.len();
         let (taken, dropped) = bytes.split_at(bytes.len().min(room));
         self.queue.extend(taken);
@@ -178,7 +178,7 @@ impl Registers {
     }
 
     /// Level of the interrupt output.
-    pub fn irq(&self) -> bool {
+    pub(crate) fn irq(&self) -> bool {
         self.mcr & (MCR_OUT2 | MCR_LOOP) == MCR_OUT2 && self.reason() != IIR_NONE
     }
 }

@@ -11,7 +11,7 @@ const VERSION_OVERRUN: u8 = 2;
 
 /// A 16550A: eight ports and one interrupt output.
 #[derive(Debug, Default)]
-pub struct Ns16550 {
+pub(crate) struct Ns16550 {
     registers: Registers,
     /// `None`: it has no such bit, as before hardware version 3.
     overrun: Option<bool>,
@@ -19,10 +19,10 @@ pub struct Ns16550 {
 
 impl Ns16550 {
     /// Interrupt output.
-    pub const IRQ: u8 = 0;
+    pub(crate) const IRQ: u8 = 0;
 
     /// A port after power on.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Ns16550::default()
     }
 

@@ -11,7 +11,7 @@ use crate::devices::virtio::pci::{
 use std::ops::Range;
 
 /// Bytes of a configuration space.
-pub const CONFIG_BYTES: usize = 256;
+pub(crate) const CONFIG_BYTES: usize = 256;
 
 const COMMAND: usize = 0x04;
 /// COMMAND: the device answers at ports.
@@ -102,7 +102,7 @@ impl Config {
     }
 
     /// An Intel 440FX, as QEMU's.
-    pub fn host_bridge() -> Self {
+    pub(crate) fn host_bridge() -> Self {
         let mut config = Self::new(INTEL, 0x1237, 0x0600_0002, 0x1100);
         config.set(COMMAND, &(COMMAND_MEMORY | COMMAND_MASTER).to_le_bytes());
         config.allow(OWN, &[0xff; CONFIG_BYTES - OWN]);
@@ -110,7 +110,7 @@ impl Config {
     }
 
     /// A host bridge without registers of its own, as QEMU's for PCI Express.
-    pub fn plain_host_bridge() -> Self {
+    pub(crate) fn plain_host_bridge() -> Self {
         let mut config = Self::new(RED_HAT_BRIDGES, 0x0008, 0x0600_0000, 0x1100);
         config.allow(COMMAND, &[0x07, 0x05]);
         config.allow(CACHE_LINE, &[0xff]);
@@ -120,7 +120,7 @@ impl Config {
     }
 
     /// An Intel 82371SB, function 0, as QEMU's.
-    pub fn isa_bridge() -> Self {
+    pub(crate) fn isa_bridge() -> Self {
         let mut config = Self::new(INTEL, 0x7000, 0x0601_0000, 0x1100);
         config.set(
             COMMAND,
@@ -134,7 +134,7 @@ impl Config {
     }
 
     /// An Intel 82371AB, function 3, as QEMU's. The ports answer wherever firmware puts them ([`crate::board`]). There is no SMBus.
-    pub fn power_management() -> Self {
+    pub(crate) fn power_management() -> Self {
         let mut config = Self::new(INTEL, 0x7113, 0x0680_0003, 0x1100);
         config.set(PORTS_BASE, &[1]);
         config.set(ACTIVITY, &ACTIVITY_SMI.to_le_bytes());
@@ -299,7 +299,7 @@ impl Config {
     }
 
     /// Whether the device's interrupt reaches the bus.
-    pub fn raises_interrupts(&self) -> bool {
+    pub(crate) fn raises_interrupts(&self) -> bool {
         self.command() & COMMAND_NO_INTERRUPT == 0 && !self.sends_messages()
     }
 

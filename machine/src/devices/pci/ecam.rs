@@ -16,7 +16,7 @@ use crate::devices::description::DtDevice;
 use crate::devices::{Context, Device, DeviceStateError, decode_state, encode_state};
 
 /// Where all of it begins. Devices see the addresses that the CPU uses.
-pub const BASE: u64 = 0x1000_0000;
+pub(crate) const BASE: u64 = 0x1000_0000;
 /// How long it is.
 pub const BYTES: u64 = 0x3000_0000;
 /// Offset of the window for I/O ports: the one for memory ends.

@@ -29,7 +29,7 @@ use msi::Vectors;
 use serde::{Deserialize, Serialize};
 
 /// Where the window begins in which devices can be. UEFI firmware fills it from here on.
-pub const WINDOW_BASE: u64 = 0x8000_0000;
+pub(crate) const WINDOW_BASE: u64 = 0x8000_0000;
 /// Its length: up to the I/O APIC's place.
 pub const WINDOW_BYTES: u64 = 0x7ec0_0000;
 /// Offset of the port for addresses, 0xcf8.
@@ -40,9 +40,9 @@ pub const DATA: u32 = ADDRESS + 4;
 /// Offset of port 0, for the devices that have a BAR for ports.
 pub(crate) const PORTS: u32 = ADDRESS + 0x1_0000;
 /// The first interrupt line of the devices: each has one of its own up to the bridge.
-pub const FIRST_LINE: u8 = 16;
+pub(crate) const FIRST_LINE: u8 = 16;
 /// Most devices behind the bridge.
-pub const DEVICES_MAX: usize = 16;
+pub(crate) const DEVICES_MAX: usize = 16;
 
 /// Places of configuration spaces: the host bridge's, the ISA bridge's, that of its power management, and the first of those behind.
 const HOST: usize = 0;
@@ -50,13 +50,13 @@ const ISA: usize = 1;
 const POWER: usize = 2;
 const FIRST: usize = 3;
 /// The ISA bridge's device number.
-pub const ISA_DEVICE: usize = 1;
+pub(crate) const ISA_DEVICE: usize = 1;
 /// The first device behind.
-pub const FIRST_DEVICE: usize = 2;
+pub(crate) const FIRST_DEVICE: usize = 2;
 /// The ISA bridge's function that is the power management.
 const POWER_FUNCTION: usize = 3;
 /// The ISA bridge's routing registers, PIRQRCA to PIRQRCD.
-pub const ROUTES: usize = 0x60;
+pub(crate) const ROUTES: usize = 0x60;
 const ROUTE_OFF: u8 = 0x80;
 /// Lines that a route may name; others are reserved, and lead nowhere.
 const ROUTABLE: u32 = 0b1101_1110_1111_1000;

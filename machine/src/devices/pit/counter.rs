@@ -9,7 +9,7 @@ const PULSES_MIN: u64 = 60;
 
 /// Which bytes of a count are read and written.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Access {
+pub(super) enum Access {
     /// The low one.
     Low,
     /// The high one.
@@ -21,7 +21,7 @@ pub enum Access {
 
 /// A counter.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Counter {
+pub(super) struct Counter {
     /// 0 to 5.
     mode: u8,
     access: Access,
@@ -43,7 +43,7 @@ pub struct Counter {
 
 impl Counter {
     /// A counter after power on.
-    pub fn new(gate: bool) -> Self {
+    pub(super) fn new(gate: bool) -> Self {
         Counter {
             mode: 0,
             access: Access::default(),
@@ -79,7 +79,7 @@ impl Counter {
     }
 
     /// Level of the output at `now`.
-    pub fn output(&self, now: u64) -> bool {
+    pub(super) fn output(&self, now: u64) -> bool {
         let Some(from) = self.from.map(u64::from).filter(|_| self.counts()) else {
             return self.mode != 0;
         };
@@ -93,7 +93,7 @@ impl Counter {
     }
 
     /// The pulse after `now` with which the output next rises by itself.
-    pub fn next_rise(&self, now: u64) -> Option<u64> {
+    pub(crate) fn next_rise(&self, now: u64) -> Option<u64> {
         let from = u64::from(self.from?);
         if !self.counts() || !self.gate && !matches!(self.mode, 1 | 5) {
             return None;
@@ -132,7 +132,7 @@ impl Counter {
     }
 
     /// The gate's level.
-    pub fn set_gate(&mut self, gate: bool, now: u64) {
+    pub(crate) fn set_gate(&mut self, gate: bool, now: u64) {
         let passed = self.passed(now);
         if gate == self.gate {
             return;
@@ -147,7 +147,7 @@ impl Counter {
     }
 
     /// A control word.
-    pub fn set_mode(&mut self, word: u8, now: u64) {
+    pub(crate) fn set_mode(&mut self, word: u8, now: u64) {
         let access = match word >> 4 & 3 {
             1 => Access::Low,
             2 => Access::High,
@@ -164,7 +164,7 @@ impl Counter {
     }
 
     /// Keeps the count until it is read.
-    pub fn latch(&mut self, now: u64) {
+    pub(crate) fn latch(&mut self, now: u64) {
         if self.latched.is_none() {
             self.latched = Some(self.count(now));
             self.reads_high = false;
@@ -172,7 +172,7 @@ impl Counter {
     }
 
     /// Keeps the status until it is read.
-    pub fn latch_status(&mut self, now: u64) {
+    pub(crate) fn latch_status(&mut self, now: u64) {
         if self.latched_status.is_none() {
             let access = match self.access {
                 Access::Low => 1,
@@ -186,7 +186,7 @@ impl Counter {
     }
 
     /// Guest reads its port.
-    pub fn read(&mut self, now: u64) -> u8 {
+    pub(super) fn read(&mut self, now: u64) -> u8 {
         if let Some(status) = self.latched_status.take() {
             return status;
         }
@@ -204,7 +204,7 @@ impl Counter {
     }
 
     /// Guest writes its port.
-    pub fn write(&mut self, value: u8, now: u64) {
+    pub(super) fn write(&mut self, value: u8, now: u64) {
         let value = u16::from(value);
         match (self.access, self.written.take()) {
             (Access::Low, _) => self.load(value, now),
@@ -231,7 +231,7 @@ impl Counter {
     }
 
     /// Whether it can have come about.
-    pub fn is_sound(&self) -> bool {
+    pub(super) fn is_sound(&self) -> bool {
         // Agreed time has 63 bits, and pulses are longer than nanoseconds.
         self.mode <= 5 && self.began < 1 << 62 && self.from.is_none_or(|from| (1..=0x1_0000).contains(&from))
     }

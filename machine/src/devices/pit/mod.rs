@@ -9,7 +9,7 @@ mod registers;
 #[cfg(test)]
 mod test;
 
-pub use registers::PORT_61;
+pub(crate) use registers::PORT_61;
 
 use super::{Context, Device, DeviceStateError, decode_state, encode_state, name_state};
 use crate::AgreedTime;
@@ -33,16 +33,16 @@ fn time_of(pulses: u64) -> AgreedTime {
 
 /// The timer: ports 0x40 to 0x43 at offsets 0 to 3, port 0x61 at [`PORT_61`].
 #[derive(Debug, Default)]
-pub struct Pit {
+pub(crate) struct Pit {
     registers: Registers,
 }
 
 impl Pit {
     /// Interrupt output: that of counter 0.
-    pub const IRQ: u8 = 0;
+    pub(crate) const IRQ: u8 = 0;
 
     /// A timer after power on.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Pit::default()
     }
 }

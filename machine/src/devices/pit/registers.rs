@@ -4,25 +4,25 @@ use super::counter::Counter;
 use serde::{Deserialize, Serialize};
 
 /// Port 0x61; the counters are at 0 to 2, the control word at 3.
-pub const PORT_61: u32 = 4;
+pub(crate) const PORT_61: u32 = 4;
 
 /// Bits of port 0x61.
-pub mod port_61 {
+pub(crate) mod port_61 {
     /// RW: counter 2 counts.
-    pub const GATE: u8 = 1 << 0;
+    pub(crate) const GATE: u8 = 1 << 0;
     /// RW: the speaker is connected.
-    pub const SPEAKER: u8 = 1 << 1;
+    pub(crate) const SPEAKER: u8 = 1 << 1;
     /// R: changes with each refresh of the memory.
-    pub const REFRESH: u8 = 1 << 4;
+    pub(crate) const REFRESH: u8 = 1 << 4;
     /// R: the output of counter 2.
-    pub const OUTPUT: u8 = 1 << 5;
+    pub(crate) const OUTPUT: u8 = 1 << 5;
 }
 /// Pulses between two refreshes: some 15 us.
 const REFRESH_PULSES: u64 = 18;
 
 /// Every field is state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Registers {
+pub(super) struct Registers {
     counters: [Counter; 3],
     port_61: u8,
     /// The interrupt: high for a pulse after each rise of counter 0's output. That itself may be low for a pulse only, which the
@@ -48,7 +48,7 @@ impl Default for Registers {
 
 impl Registers {
     /// Guest reads a port at pulse `now`.
-    pub fn read(&mut self, offset: u32, now: u64) -> u8 {
+    pub(super) fn read(&mut self, offset: u32, now: u64) -> u8 {
         match offset {
             0..=2 => self.counters[offset as usize].read(now),
             PORT_61 => {
@@ -61,7 +61,7 @@ impl Registers {
     }
 
     /// Guest writes a port.
-    pub fn write(&mut self, offset: u32, value: u8, now: u64) {
+    pub(super) fn write(&mut self, offset: u32, value: u8, now: u64) {
         match offset {
             0..=2 => self.counters[offset as usize].write(value, now),
             PORT_61 => {
@@ -93,7 +93,7 @@ impl Registers {
     }
 
     /// It is pulse `now`, and the interrupt may change.
-    pub fn run(&mut self, now: u64) {
+    pub(super) fn run(&mut self, now: u64) {
         if self.irq {
             self.irq = false;
         } else if self.next_rise.is_some_and(|rise| rise <= now) {
@@ -112,7 +112,7 @@ impl Registers {
     }
 
     /// Whether they can have come about.
-    pub fn is_sound(&self) -> bool {
+    pub(super) fn is_sound(&self) -> bool {
         self.counters.iter().all(Counter::is_sound) && self.port_61 & !(port_61::GATE | port_61::SPEAKER) == 0
     }
 }

@@ -41,7 +41,7 @@ pub const DMACR: u32 = 0x048;
 pub const PID0: u32 = 0xfe0;
 
 /// FR: the receive FIFO is empty.
-pub const FR_RX_EMPTY: u32 = 1 << 4;
+pub(crate) const FR_RX_EMPTY: u32 = 1 << 4;
 /// FR: the receive FIFO is full.
 pub const FR_RX_FULL: u32 = 1 << 6;
 /// FR: the transmit FIFO is empty; it always is.
@@ -53,7 +53,7 @@ pub const LCR_H_FIFO_ENABLE: u32 = 1 << 4;
 /// CR: the UART works.
 pub const CR_ENABLE: u32 = 1 << 0;
 /// CR: what is sent is received too, and the modem outputs are the modem inputs.
-pub const CR_LOOPBACK: u32 = 1 << 7;
+pub(crate) const CR_LOOPBACK: u32 = 1 << 7;
 /// CR: the transmitter works.
 pub const CR_TX_ENABLE: u32 = 1 << 8;
 /// CR: the receiver works.
@@ -66,15 +66,15 @@ pub const INT_TX: u32 = 1 << 5;
 /// Interrupt: received bytes wait, and nothing happened for a while.
 pub const INT_RX_TIMEOUT: u32 = 1 << 6;
 /// Interrupt: received bytes were lost.
-pub const INT_OVERRUN: u32 = 1 << 10;
+pub(crate) const INT_OVERRUN: u32 = 1 << 10;
 
 /// RSR: received bytes were lost.
-pub const RSR_OVERRUN: u32 = 1 << 3;
+pub(crate) const RSR_OVERRUN: u32 = 1 << 3;
 /// DR: likewise, before this one.
-pub const DR_OVERRUN: u32 = 1 << 11;
+pub(crate) const DR_OVERRUN: u32 = 1 << 11;
 
 /// Depth of the receive FIFO.
-pub const FIFO_BYTES: usize = 16;
+pub(crate) const FIFO_BYTES: usize = 16;
 /// Bytes that may wait in front of the port: a generous paste into a console. More are dropped, as on a line without
 /// flow control.
 pub const QUEUE_BYTES_MAX: usize = 64 * 1024;
@@ -229,7 +229,7 @@ impl Registers {
     }
 
     /// The timeout passed.
-    pub fn run_timeout(&mut self) {
+    pub(crate) fn run_timeout(&mut self) {
         self.timeout = None;
         if !self.fifo.is_empty() {
             self.ris |= INT_RX_TIMEOUT;

@@ -21,7 +21,8 @@ impl Pl011 {
     }
 
     /// Received bytes dropped because too many waited.
-    pub fn rx_dropped(&self) -> u64 {
+    #[cfg(test)]
+    pub(crate) fn rx_dropped(&self) -> u64 {
         self.registers.rx_dropped
     }
 }

@@ -34,7 +34,7 @@ pub const PID0: u32 = 0xfe0;
 /// Part 0x061 of Arm, PrimeCell class.
 const IDENTIFICATION: [u8; 8] = [0x61, 0x10, 0x04, 0x00, 0x0d, 0xf0, 0x05, 0xb1];
 /// How long the button stays pressed: long enough for drivers that wait until a key does not bounce any more.
-pub const PRESSED_NS: u64 = 100_000_000;
+pub(crate) const PRESSED_NS: u64 = 100_000_000;
 /// Version 1: all fields of [`Registers`] in order.
 const VERSION: u8 = 1;
 
@@ -66,7 +66,7 @@ impl Pl061 {
     /// Interrupt output: any line's interrupt (GPIOINTR).
     pub const IRQ: u8 = 0;
     /// The button's line. It is high while the button is pressed.
-    pub const POWER_BUTTON: u32 = 3;
+    pub(crate) const POWER_BUTTON: u32 = 3;
 
     /// As after power on.
     pub fn new() -> Self {

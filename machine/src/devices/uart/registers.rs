@@ -22,26 +22,27 @@ pub const BAUDDIV: u32 = 0x010;
 pub const PID4: u32 = 0xfd0;
 
 /// STATE: the byte in the transmit buffer has not been sent.
-pub const STATE_TX_FULL: u32 = 1 << 0;
+pub(crate) const STATE_TX_FULL: u32 = 1 << 0;
 /// STATE: a received byte waits.
-pub const STATE_RX_FULL: u32 = 1 << 1;
+pub(crate) const STATE_RX_FULL: u32 = 1 << 1;
 /// STATE: DATA was written while the transmit buffer was full. Write one to clear.
 pub const STATE_TX_OVERRUN: u32 = 1 << 2;
 /// STATE: received bytes were lost. Write one to clear.
-pub const STATE_RX_OVERRUN: u32 = 1 << 3;
+pub(crate) const STATE_RX_OVERRUN: u32 = 1 << 3;
 
 /// CTRL: the transmitter works.
 pub const CTRL_TX_ENABLE: u32 = 1 << 0;
 /// CTRL: the receiver works.
-pub const CTRL_RX_ENABLE: u32 = 1 << 1;
+pub(crate) const CTRL_RX_ENABLE: u32 = 1 << 1;
 /// CTRL: a sent byte raises an interrupt.
 pub const CTRL_TX_INTERRUPT: u32 = 1 << 2;
 /// CTRL: a received byte raises an interrupt.
-pub const CTRL_RX_INTERRUPT: u32 = 1 << 3;
+pub(crate) const CTRL_RX_INTERRUPT: u32 = 1 << 3;
 /// CTRL: STATE_TX_OVERRUN shows in INTSTATUS.
 pub const CTRL_TX_OVERRUN_INTERRUPT: u32 = 1 << 4;
 /// CTRL: STATE_RX_OVERRUN shows in INTSTATUS.
-pub const CTRL_RX_OVERRUN_INTERRUPT: u32 = 1 << 5;
+#[cfg(test)]
+pub(crate) const CTRL_RX_OVERRUN_INTERRUPT: u32 = 1 << 5;
 const CTRL_WRITABLE: u32 = 0x7f; // bit 6 is the high-speed test mode: kept, without effect
 
 /// INTSTATUS: a byte was sent.
@@ -51,7 +52,7 @@ pub const INT_RX: u32 = 1 << 1;
 /// INTSTATUS: transmit overrun.
 pub const INT_TX_OVERRUN: u32 = 1 << 2;
 /// INTSTATUS: receive overrun.
-pub const INT_RX_OVERRUN: u32 = 1 << 3;
+pub(crate) const INT_RX_OVERRUN: u32 = 1 << 3;
 
 const BAUDDIV_WRITABLE: u32 = 0x000f_ffff;
 const OVERRUNS: u32 = STATE_TX_OVERRUN | STATE_RX_OVERRUN;
@@ -172,7 +173,7 @@ impl Registers {
     /// clears the interrupt would clear the next byte's interrupt too if that byte entered at the read. So while the
     /// receive interrupt is raised the next byte waits for the guest to clear it, or to look at STATE (a polling loop
     /// that never clears it). A timer per byte would do the same at the price of an event per byte.
-    pub fn enter_next(&mut self) {
+    pub(crate) fn enter_next(&mut self) {
         if self.ctrl & CTRL_RX_ENABLE == 0 || self.state & STATE_RX_FULL != 0 {
             return;
         }

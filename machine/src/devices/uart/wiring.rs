@@ -12,15 +12,15 @@ pub struct Uart {
 
 impl Uart {
     /// Interrupt output: a byte was sent (TXINT).
-    pub const IRQ_TX: u8 = 0;
+    pub(crate) const IRQ_TX: u8 = 0;
     /// Interrupt output: a byte was received (RXINT).
-    pub const IRQ_RX: u8 = 1;
+    pub(crate) const IRQ_RX: u8 = 1;
     /// Interrupt output: transmit overrun (TXOVRINT).
-    pub const IRQ_TX_OVERRUN: u8 = 2;
+    pub(crate) const IRQ_TX_OVERRUN: u8 = 2;
     /// Interrupt output: receive overrun (RXOVRINT).
-    pub const IRQ_RX_OVERRUN: u8 = 3;
+    pub(crate) const IRQ_RX_OVERRUN: u8 = 3;
     /// Interrupt output: any of the others (UARTINT).
-    pub const IRQ_COMBINED: u8 = 4;
+    pub(crate) const IRQ_COMBINED: u8 = 4;
 
     /// A UART after power on.
     pub fn new() -> Self {
@@ -28,7 +28,8 @@ impl Uart {
     }
 
     /// Received bytes dropped because too many waited.
-    pub fn rx_dropped(&self) -> u64 {
+    #[cfg(test)]
+    pub(crate) fn rx_dropped(&self) -> u64 {
         self.registers.rx_dropped
     }
 }

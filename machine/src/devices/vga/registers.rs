@@ -5,68 +5,68 @@
 use serde::{Deserialize, Serialize};
 
 pub(super) mod sequencer {
-    pub const CLOCKING: usize = 1;
-    pub const EIGHT_DOTS: u8 = 1 << 0;
-    pub const HALF_CLOCK: u8 = 1 << 3;
-    pub const MAP_MASK: usize = 2;
-    pub const FONTS: usize = 3;
-    pub const MEMORY_MODE: usize = 4;
-    pub const CHAIN_4: u8 = 1 << 3;
+    pub(crate) const CLOCKING: usize = 1;
+    pub(crate) const EIGHT_DOTS: u8 = 1 << 0;
+    pub(crate) const HALF_CLOCK: u8 = 1 << 3;
+    pub(crate) const MAP_MASK: usize = 2;
+    pub(crate) const FONTS: usize = 3;
+    pub(crate) const MEMORY_MODE: usize = 4;
+    pub(crate) const CHAIN_4: u8 = 1 << 3;
     /// The bits that each register has.
-    pub const MASKS: [u8; 5] = [0x03, 0x3d, 0x0f, 0x3f, 0x0e];
+    pub(crate) const MASKS: [u8; 5] = [0x03, 0x3d, 0x0f, 0x3f, 0x0e];
 }
 
 pub(super) mod graphics {
-    pub const SET_RESET: usize = 0;
-    pub const ENABLE_SET_RESET: usize = 1;
-    pub const COLOUR_COMPARE: usize = 2;
-    pub const ROTATE: usize = 3;
-    pub const READ_MAP: usize = 4;
-    pub const MODE: usize = 5;
-    pub const READ_COMPARES: u8 = 1 << 3;
-    pub const ODD_EVEN: u8 = 1 << 4;
-    pub const SHIFT_PAIRS: u8 = 1 << 5;
-    pub const SHIFT_BYTES: u8 = 1 << 6;
-    pub const MISCELLANEOUS: usize = 6;
-    pub const NO_TEXT: u8 = 1 << 0;
-    pub const COLOUR_CARE: usize = 7;
-    pub const BIT_MASK: usize = 8;
-    pub const MASKS: [u8; 9] = [0x0f, 0x0f, 0x0f, 0x1f, 0x03, 0x7b, 0x0f, 0x0f, 0xff];
+    pub(crate) const SET_RESET: usize = 0;
+    pub(crate) const ENABLE_SET_RESET: usize = 1;
+    pub(crate) const COLOUR_COMPARE: usize = 2;
+    pub(crate) const ROTATE: usize = 3;
+    pub(crate) const READ_MAP: usize = 4;
+    pub(crate) const MODE: usize = 5;
+    pub(crate) const READ_COMPARES: u8 = 1 << 3;
+    pub(crate) const ODD_EVEN: u8 = 1 << 4;
+    pub(crate) const SHIFT_PAIRS: u8 = 1 << 5;
+    pub(crate) const SHIFT_BYTES: u8 = 1 << 6;
+    pub(crate) const MISCELLANEOUS: usize = 6;
+    pub(crate) const NO_TEXT: u8 = 1 << 0;
+    pub(crate) const COLOUR_CARE: usize = 7;
+    pub(crate) const BIT_MASK: usize = 8;
+    pub(crate) const MASKS: [u8; 9] = [0x0f, 0x0f, 0x0f, 0x1f, 0x03, 0x7b, 0x0f, 0x0f, 0xff];
 }
 
 pub(super) mod crtc {
-    pub const LAST_COLUMN: usize = 0x01;
-    pub const OVERFLOW: usize = 0x07;
-    pub const LINE_COMPARE_8: u8 = 1 << 4;
-    pub const LAST_SCAN_LINE: usize = 0x09;
-    pub const SCAN_LINE_MASK: u8 = 0x1f;
-    pub const DOUBLE_SCAN: u8 = 1 << 7;
-    pub const CURSOR_START: usize = 0x0a;
-    pub const CURSOR_OFF: u8 = 1 << 5;
-    pub const CURSOR_END: usize = 0x0b;
-    pub const START_ADDRESS: usize = 0x0c;
-    pub const CURSOR_ADDRESS: usize = 0x0e;
-    pub const RETRACE_END: usize = 0x11;
-    pub const PROTECT: u8 = 1 << 7;
-    pub const LAST_LINE: usize = 0x12;
-    pub const OFFSET: usize = 0x13;
-    pub const MODE: usize = 0x17;
-    pub const NO_CGA_BANKS: u8 = 1 << 0;
-    pub const BYTE_ADDRESSES: u8 = 1 << 6;
-    pub const LINE_COMPARE: usize = 0x18;
+    pub(crate) const LAST_COLUMN: usize = 0x01;
+    pub(crate) const OVERFLOW: usize = 0x07;
+    pub(crate) const LINE_COMPARE_8: u8 = 1 << 4;
+    pub(crate) const LAST_SCAN_LINE: usize = 0x09;
+    pub(crate) const SCAN_LINE_MASK: u8 = 0x1f;
+    pub(crate) const DOUBLE_SCAN: u8 = 1 << 7;
+    pub(crate) const CURSOR_START: usize = 0x0a;
+    pub(crate) const CURSOR_OFF: u8 = 1 << 5;
+    pub(crate) const CURSOR_END: usize = 0x0b;
+    pub(crate) const START_ADDRESS: usize = 0x0c;
+    pub(crate) const CURSOR_ADDRESS: usize = 0x0e;
+    pub(crate) const RETRACE_END: usize = 0x11;
+    pub(crate) const PROTECT: u8 = 1 << 7;
+    pub(crate) const LAST_LINE: usize = 0x12;
+    pub(crate) const OFFSET: usize = 0x13;
+    pub(crate) const MODE: usize = 0x17;
+    pub(crate) const NO_CGA_BANKS: u8 = 1 << 0;
+    pub(crate) const BYTE_ADDRESSES: u8 = 1 << 6;
+    pub(crate) const LINE_COMPARE: usize = 0x18;
 }
 
 pub(super) mod attribute {
     /// Bits of the index.
-    pub const INDEX_MASK: u8 = 0x1f;
-    pub const DISPLAY_ON: u8 = 1 << 5;
-    pub const MODE: usize = 0x10;
-    pub const LINE_GRAPHICS: u8 = 1 << 2;
-    pub const BLINK: u8 = 1 << 3;
-    pub const SELECT_BITS_4_5: u8 = 1 << 7;
-    pub const PLANE_ENABLE: usize = 0x12;
-    pub const COLOUR_SELECT: usize = 0x14;
-    pub const MASKS: [u8; 21] = [
+    pub(crate) const INDEX_MASK: u8 = 0x1f;
+    pub(crate) const DISPLAY_ON: u8 = 1 << 5;
+    pub(crate) const MODE: usize = 0x10;
+    pub(crate) const LINE_GRAPHICS: u8 = 1 << 2;
+    pub(crate) const BLINK: u8 = 1 << 3;
+    pub(crate) const SELECT_BITS_4_5: u8 = 1 << 7;
+    pub(crate) const PLANE_ENABLE: usize = 0x12;
+    pub(crate) const COLOUR_SELECT: usize = 0x14;
+    pub(crate) const MASKS: [u8; 21] = [
         0x3f, 0x3f, 0x3f, 0x3f, 0x3f, 0x3f, 0x3f, 0x3f, 0x3f, 0x3f, 0x3f, 0x3f, 0x3f, 0x3f, 0x3f, 0x3f, 0xef, 0xff,
         0x3f, 0x0f, 0x0f,
     ];

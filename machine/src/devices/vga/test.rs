@@ -181,6 +181,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "make test-all"]
     fn any_state_that_is_not_refused_has_a_picture(steps in steps(), damage: [(bool, u8, u8); 2]) {
         let mut bench = after(&steps);
         let mut saved = bench.device.save();

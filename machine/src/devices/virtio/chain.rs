@@ -102,12 +102,12 @@ impl Chain {
     }
 
     /// Bytes the device may read.
-    pub fn readable_bytes(&self) -> u64 {
+    pub(crate) fn readable_bytes(&self) -> u64 {
         self.readable_bytes
     }
 
     /// Bytes the device may write.
-    pub fn writable_bytes(&self) -> u64 {
+    pub(crate) fn writable_bytes(&self) -> u64 {
         self.writable_bytes
     }
 

@@ -7,7 +7,7 @@ use crate::devices::{Context, DeviceStateError};
 
 /// No device.
 #[derive(Debug, Default)]
-pub struct Empty;
+pub(crate) struct Empty;
 
 impl VirtioDevice for Empty {
     const ID: u32 = 0;

@@ -22,17 +22,17 @@ pub(crate) mod agent;
 pub mod block;
 pub mod chain;
 pub mod cluster;
-pub mod empty;
+pub(crate) mod empty;
 mod error;
 pub mod gpu;
-pub mod input;
-pub mod legacy;
+pub(crate) mod input;
+pub(crate) mod legacy;
 pub mod mem;
 pub mod mmio;
 pub mod net;
 pub mod pci;
 mod port_control;
-pub mod queue;
+pub(crate) mod queue;
 pub mod rng;
 pub(crate) mod scsi;
 mod transfer;
@@ -52,13 +52,13 @@ use chain::Chain;
 use error::QueueError;
 
 /// VIRTIO_F_ANY_LAYOUT (virtio 1.2 6.3): requests may be cut into buffers anywhere, as always since version 1.
-pub const FEATURE_ANY_LAYOUT: u64 = 1 << 27;
+pub(crate) const FEATURE_ANY_LAYOUT: u64 = 1 << 27;
 /// VIRTIO_F_INDIRECT_DESC (virtio 1.2 2.7.5.3).
 const FEATURE_INDIRECT: u64 = 1 << 28;
 /// VIRTIO_F_EVENT_IDX (virtio 1.2 2.7.7, 2.7.10).
-pub const FEATURE_EVENT_IDX: u64 = 1 << 29;
+pub(crate) const FEATURE_EVENT_IDX: u64 = 1 << 29;
 /// VIRTIO_F_VERSION_1 (virtio 1.2 6.1).
-pub const FEATURE_VERSION_1: u64 = 1 << 32;
+pub(crate) const FEATURE_VERSION_1: u64 = 1 << 32;
 
 /// What a device did with a chain.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

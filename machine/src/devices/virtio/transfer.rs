@@ -22,12 +22,12 @@ fn pieces(bytes: Range<u64>) -> impl Iterator<Item = (u64, usize)> {
 }
 
 impl Transfer {
-    pub fn new() -> Transfer {
+    pub(super) fn new() -> Transfer {
         Transfer(vec![0; PIECE_BYTES].into())
     }
 
     /// Reads `bytes` that the `disk` has. False: it has stopped in front of a piece with a lost sector.
-    pub fn read(
+    pub(super) fn read(
         &mut self,
         disk: &mut Overlay,
         bytes: Range<u64>,
@@ -49,7 +49,7 @@ impl Transfer {
     }
 
     /// Writes `bytes` that [`Overlay::check_write`] has accepted.
-    pub fn write(
+    pub(super) fn write(
         &mut self,
         disk: &mut Overlay,
         bytes: Range<u64>,

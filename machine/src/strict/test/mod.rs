@@ -225,6 +225,7 @@ fn run_program(pair: &mut Pair, group: &Group, number: u64) -> Vec<Stop> {
 }
 
 #[test]
+#[ignore = "make test-all"]
 fn random_programs_of_each_group_run_equally() {
     for group in &GROUPS {
         let mut pair = Pair::new();

@@ -11,37 +11,37 @@ use crate::cpu::Region;
 use serde::{Deserialize, Serialize};
 
 /// Where its registers are.
-pub const REGISTERS: Region = Region {
+pub(crate) const REGISTERS: Region = Region {
     base: 0xfee0_0000,
     bytes: 0x1000,
 };
 
 /// Its number.
-pub const ID: u32 = 0x20;
+pub(crate) const ID: u32 = 0x20;
 pub(super) const VERSION: u32 = 0x30;
 /// Interrupts of this class and below wait. The engine also reads and writes it for CR8.
-pub const TASK_PRIORITY: u32 = 0x80;
+pub(crate) const TASK_PRIORITY: u32 = 0x80;
 pub(super) const PROCESSOR_PRIORITY: u32 = 0xa0;
 /// A write ends the interrupt of the highest priority.
-pub const END: u32 = 0xb0;
+pub(crate) const END: u32 = 0xb0;
 /// Bit 8 enables the APIC.
-pub const SPURIOUS: u32 = 0xf0;
+pub(crate) const SPURIOUS: u32 = 0xf0;
 /// Eight registers each, of 32 vectors: in service, level-triggered, requested.
-pub const IN_SERVICE: u32 = 0x100;
+pub(crate) const IN_SERVICE: u32 = 0x100;
 pub(super) const LEVELS: u32 = 0x180;
 pub(super) const REQUESTED: u32 = 0x200;
 pub(super) const ERRORS: u32 = 0x280;
 /// A write sends an interrupt.
-pub const COMMAND: u32 = 0x300;
+pub(crate) const COMMAND: u32 = 0x300;
 pub(super) const TARGET: u32 = 0x310;
 /// The timer's vector, bit 16 masks it, and bit 17 lets it begin anew.
-pub const TIMER: u32 = 0x320;
+pub(crate) const TIMER: u32 = 0x320;
 /// Where the timer begins; 0 stops it.
-pub const INITIAL: u32 = 0x380;
+pub(crate) const INITIAL: u32 = 0x380;
 /// Where it is.
-pub const CURRENT: u32 = 0x390;
+pub(crate) const CURRENT: u32 = 0x390;
 /// What the clock is divided by.
-pub const DIVIDER: u32 = 0x3e0;
+pub(crate) const DIVIDER: u32 = 0x3e0;
 
 /// Version 0x14 with six local vectors.
 pub(super) const VERSION_VALUE: u32 = 0x5_0014;
@@ -57,7 +57,7 @@ pub(super) const FIRST_VECTOR: u8 = 16;
 
 /// Every field is state. The clock runs at 1 GHz of agreed time.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Apic {
+pub(crate) struct Apic {
     id: u32,
     task_priority: u8,
     spurious: u32,
@@ -85,7 +85,7 @@ pub(super) fn set(vectors: &mut [u32; 8], vector: u8, value: bool) {
 
 impl Apic {
     /// As after a reset: disabled.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Apic {
             id: 0,
             task_priority: 0,
@@ -123,7 +123,7 @@ impl Apic {
     }
 
     /// Lets the timer run until `now`.
-    pub fn run(&mut self, now: AgreedTime) {
+    pub(crate) fn run(&mut self, now: AgreedTime) {
         let Some(zero) = self.zero.filter(|zero| *zero <= now) else {
             return;
         };
@@ -138,7 +138,7 @@ impl Apic {
     }
 
     /// When the timer is next at zero.
-    pub fn next_event(&self) -> Option<AgreedTime> {
+    pub(crate) fn next_event(&self) -> Option<AgreedTime> {
         self.zero
     }
 
@@ -157,13 +157,13 @@ impl Apic {
     }
 
     /// The interrupt that the processor should take.
-    pub fn pending(&self) -> Option<u8> {
+    pub(crate) fn pending(&self) -> Option<u8> {
         let vector = highest(&self.requested)?;
         (vector & 0xf0 > self.priority() & 0xf0).then_some(vector)
     }
 
     /// The processor takes it.
-    pub fn acknowledge(&mut self) -> Option<u8> {
+    pub(crate) fn acknowledge(&mut self) -> Option<u8> {
         let vector = self.pending()?;
         set(&mut self.requested, vector, false);
         set(&mut self.in_service, vector, true);
@@ -171,7 +171,7 @@ impl Apic {
     }
 
     /// Guest reads a register.
-    pub fn read(&mut self, offset: u32, now: AgreedTime) -> u32 {
+    pub(crate) fn read(&mut self, offset: u32, now: AgreedTime) -> u32 {
         let word = |first: u32| ((offset - first) / 16) as usize;
         match offset & !15 {
             ID => self.id,
@@ -192,7 +192,7 @@ impl Apic {
     }
 
     /// Guest writes a register.
-    pub fn write(&mut self, offset: u32, value: u32, now: AgreedTime) {
+    pub(crate) fn write(&mut self, offset: u32, value: u32, now: AgreedTime) {
         match offset {
             ID => self.id = value & 0xff00_0000,
             TASK_PRIORITY => self.task_priority = value as u8,
@@ -235,7 +235,7 @@ impl Apic {
     }
 
     /// Agreed time leaps by `ns`, and the timer does not show it.
-    pub fn skip(&mut self, ns: u64) {
+    pub(crate) fn skip(&mut self, ns: u64) {
         self.zero = self.zero.map(|zero| AgreedTime(zero.0.saturating_add(ns)));
     }
 }

@@ -18,7 +18,7 @@ fn derived(from: &[u8]) -> u128 {
 }
 
 impl Generation {
-    pub fn first(seed: &[u8; 32]) -> Generation {
+    pub(crate) fn first(seed: &[u8; 32]) -> Generation {
         Generation {
             id: derived(seed),
             era: 0,
@@ -27,7 +27,7 @@ impl Generation {
     }
 
     /// The next one. Copies of a machine must give different `entropy`.
-    pub fn renewed(self, entropy: &[u8]) -> Generation {
+    pub(crate) fn renewed(self, entropy: &[u8]) -> Generation {
         Generation {
             id: derived(&[&self.id.to_le_bytes(), entropy].concat()),
             has_news: true,

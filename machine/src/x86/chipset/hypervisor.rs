@@ -45,14 +45,14 @@ fn reference_page() -> [u8; 4096] {
 }
 
 impl Hypervisor {
-    pub fn new(has_reference_tsc: bool) -> Hypervisor {
+    pub(crate) fn new(has_reference_tsc: bool) -> Hypervisor {
         Hypervisor {
             reference_tsc: has_reference_tsc.then_some(0),
             ..Hypervisor::default()
         }
     }
 
-    pub fn after_reset(self) -> Hypervisor {
+    pub(crate) fn after_reset(self) -> Hypervisor {
         Hypervisor {
             poses_as_hyper_v: self.poses_as_hyper_v,
             ..Hypervisor::new(self.reference_tsc.is_some())
@@ -60,14 +60,14 @@ impl Hypervisor {
     }
 
     /// The rate of the time stamp counter on a PC with this `hypervisor`.
-    pub fn ghz(hypervisor: Option<Hypervisor>) -> u64 {
+    pub(crate) fn ghz(hypervisor: Option<Hypervisor>) -> u64 {
         hypervisor
             .and_then(|it| it.reference_tsc)
             .map_or(1, |_| REFERENCE_TSC_GHZ.into())
     }
 
     /// Answers CPUID, if `leaf` is one of its own.
-    pub fn identify(self, leaf: u32, answer: &mut [u32; 4]) {
+    pub(crate) fn identify(self, leaf: u32, answer: &mut [u32; 4]) {
         const HAS_REFERENCE_COUNTER_AND_TSC: u32 = 1 << 1 | 1 << 9;
         const HAS_HYPERCALL_AND_VP_INDEX: u32 = 1 << 5 | 1 << 6;
         const RELAXED_TIMING: u32 = 1 << 5;
@@ -90,7 +90,7 @@ impl Hypervisor {
     }
 
     /// What vCPU `vcpu` reads in an MSR after `uptime_ns`; `None`: it is none of these.
-    pub fn read(self, number: u64, vcpu: u8, uptime_ns: u64) -> Option<u64> {
+    pub(crate) fn read(self, number: u64, vcpu: u8, uptime_ns: u64) -> Option<u64> {
         match number {
             TIME_REF_COUNT => self.reference_tsc.map(|_| uptime_ns / REFERENCE_NS),
             REFERENCE_TSC => self.reference_tsc,
@@ -102,7 +102,7 @@ impl Hypervisor {
     }
 
     /// Writes one; false: it is none of these, or that faults.
-    pub fn write(&mut self, number: u64, value: u64, memory: &mut dyn GuestMemory) -> bool {
+    pub(crate) fn write(&mut self, number: u64, value: u64, memory: &mut dyn GuestMemory) -> bool {
         let is_enabled = value & PAGE_ENABLED != 0 && self.guest_os_id != 0;
         match number {
             REFERENCE_TSC if self.reference_tsc.is_some() => {

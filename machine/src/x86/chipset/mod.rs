@@ -46,11 +46,11 @@ use vcpu::Run;
 
 const IO_APIC: usize = 3;
 const HPET: usize = 4;
-pub const HOTPLUG: usize = 5;
+pub(crate) const HOTPLUG: usize = 5;
 const GENERATION: usize = 6;
 const ON_PORTS: Region = Region { base: 0, bytes: 0 };
 /// Its regions, and their names in a trace. The first three are those of version 1. Version 4 adds the page of the generation ID.
-pub const REGIONS: [Region; 6] = [
+pub(crate) const REGIONS: [Region; 6] = [
     apic::REGISTERS,
     ON_PORTS,
     ON_PORTS,
@@ -58,11 +58,11 @@ pub const REGIONS: [Region; 6] = [
     HPET_REGISTERS,
     ON_PORTS,
 ];
-pub const NAMES: [&str; 7] = ["apic", "pic", "reset", "ioapic", "hpet", "processors", "generation"];
+pub(crate) const NAMES: [&str; 7] = ["apic", "pic", "reset", "ioapic", "hpet", "processors", "generation"];
 
 /// The state of all vCPUs besides their registers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Chipset {
+pub(crate) struct Chipset {
     pub each: Vec<Vcpu>,
     pub schedule: Schedule,
     pic: Pic,
@@ -87,7 +87,7 @@ pub struct Chipset {
 
 impl Chipset {
     /// After power on at `start`.
-    pub fn new(cpus: Cpus, start: AgreedTime) -> Self {
+    pub(crate) fn new(cpus: Cpus, start: AgreedTime) -> Self {
         Chipset {
             each: (0..cpus.max).map(|number| Vcpu::new(number, cpus.max)).collect(),
             schedule: Schedule::new(),
@@ -105,7 +105,7 @@ impl Chipset {
     }
 
     /// The board's reset line. The time stamp counter goes on, and the wanted number of vCPUs stays.
-    pub fn reset(&mut self) {
+    pub(crate) fn reset(&mut self) {
         let CpuCount { wanted: boot, max, .. } = self.count();
         *self = Chipset {
             hypervisor: self.hypervisor.map(Hypervisor::after_reset),
@@ -114,16 +114,16 @@ impl Chipset {
         };
     }
 
-    pub fn uptime_ns(&self, now: AgreedTime) -> u64 {
+    pub(crate) fn uptime_ns(&self, now: AgreedTime) -> u64 {
         now.0.saturating_sub(self.zero.0)
     }
 
-    pub fn time_stamp(&self, now: AgreedTime) -> u64 {
+    pub(crate) fn time_stamp(&self, now: AgreedTime) -> u64 {
         self.uptime_ns(now).wrapping_mul(Hypervisor::ghz(self.hypervisor))
     }
 
     /// What is saved behind the vCPUs' registers.
-    pub fn shared_registers(&self) -> Vec<u64> {
+    pub(crate) fn shared_registers(&self) -> Vec<u64> {
         let msrs = self
             .hypervisor
             .map(|it| [Some(it.guest_os_id), Some(it.hypercall), it.reference_tsc]);
@@ -132,7 +132,7 @@ impl Chipset {
     }
 
     /// Takes these from the end of the `saved` registers, and returns the others.
-    pub fn restore_shared_registers<'a>(&mut self, saved: &'a [u64]) -> &'a [u64] {
+    pub(crate) fn restore_shared_registers<'a>(&mut self, saved: &'a [u64]) -> &'a [u64] {
         let (others, shared) = saved.split_at(saved.len().saturating_sub(self.shared_registers().len()));
         if let (Some(own), &[guest_os_id, hypercall, ref rest @ ..]) = (&mut self.hypervisor, shared) {
             (own.guest_os_id, own.hypercall) = (guest_os_id, hypercall);
@@ -145,7 +145,7 @@ impl Chipset {
     }
 
     /// It has this `generation` from now on, if it has any.
-    pub fn set_generation(&mut self, generation: Generation) {
+    pub(crate) fn set_generation(&mut self, generation: Generation) {
         if let Some(own) = &mut self.generation {
             *own = generation;
             self.settle(0);
@@ -158,7 +158,7 @@ impl Chipset {
     }
 
     /// The vCPU whose turn it is.
-    pub fn current(&self) -> &Vcpu {
+    pub(crate) fn current(&self) -> &Vcpu {
         &self.each[self.schedule.turn()]
     }
 
@@ -167,12 +167,12 @@ impl Chipset {
     }
 
     /// Whether that one may go on.
-    pub fn executes(&self) -> bool {
+    pub(crate) fn executes(&self) -> bool {
         !self.off && self.current().run == Run::Executes
     }
 
     /// Ends its turn if it may not. Call this between runs.
-    pub fn check_turn(&mut self) {
+    pub(crate) fn check_turn(&mut self) {
         if !self.executes() {
             self.schedule.ran_alone(0, 0, true);
         }
@@ -185,12 +185,12 @@ impl Chipset {
             .sum()
     }
 
-    pub fn awake(&self) -> Set {
+    pub(crate) fn awake(&self) -> Set {
         self.those(|vcpu| !self.off && matches!(vcpu.run, Run::Executes | Run::Starts(_)))
     }
 
     /// Firmware and systems switch a vCPU off by HLT without interrupts.
-    pub fn count(&self) -> CpuCount {
+    pub(crate) fn count(&self) -> CpuCount {
         let idle = self.those(|vcpu| !self.off && matches!(vcpu.run, Run::Waits(Wakers { interrupt: true, .. })));
         CpuCount {
             on: (self.awake() | idle).count_ones() as u8,
@@ -200,7 +200,7 @@ impl Chipset {
     }
 
     /// Asks the guest to use so many vCPUs; false: there cannot be that many.
-    pub fn want(&mut self, count: u8) -> bool {
+    pub(crate) fn want(&mut self, count: u8) -> bool {
         let is_possible = (1..=self.each.len()).contains(&count.into());
         if is_possible {
             self.hotplug.want(count);
@@ -210,7 +210,7 @@ impl Chipset {
     }
 
     /// Takes a vCPU that got a start-up IPI: its number, and the page at which it begins.
-    pub fn take_start(&mut self) -> Option<(usize, u8)> {
+    pub(crate) fn take_start(&mut self) -> Option<(usize, u8)> {
         self.each.iter_mut().find_map(|vcpu| {
             let Run::Starts(page) = vcpu.run else { return None };
             vcpu.run = Run::Executes;
@@ -219,7 +219,7 @@ impl Chipset {
     }
 
     /// vCPU `number`, which is `cpu`, has stopped.
-    pub fn handle(&mut self, number: usize, cpu: &X86_64, stop: Stop) {
+    pub(crate) fn handle(&mut self, number: usize, cpu: &X86_64, stop: Stop) {
         if stop == Stop::Waiting && self.each[number].run == Run::Executes {
             self.each[number].run = Run::Waits(cpu.wakers());
             self.wake();
@@ -233,7 +233,7 @@ impl Chipset {
     }
 
     /// What vCPU `number` is asked to take.
-    pub fn pending(&self, number: usize) -> Wakers {
+    pub(crate) fn pending(&self, number: usize) -> Wakers {
         let vcpu = &self.each[number];
         Wakers {
             interrupt: vcpu.apic.pending().is_some() || self.hears_pic(vcpu),
@@ -242,7 +242,7 @@ impl Chipset {
     }
 
     /// The current vCPU takes its interrupt: the vector.
-    pub fn acknowledge(&mut self) -> u8 {
+    pub(crate) fn acknowledge(&mut self) -> u8 {
         match self.hears_pic(self.current()) {
             true => self.pic.acknowledge(),
             false => self.current_mut().apic.acknowledge(),
@@ -250,12 +250,18 @@ impl Chipset {
     }
 
     /// It takes its NMI.
-    pub fn acknowledge_nmi(&mut self) {
+    pub(crate) fn acknowledge_nmi(&mut self) {
         self.current_mut().nmi = false;
     }
 
     /// It writes CR8 or an MSR; false: that faults.
-    pub fn write_register(&mut self, number: u64, value: u64, now: AgreedTime, memory: &mut dyn GuestMemory) -> bool {
+    pub(crate) fn write_register(
+        &mut self,
+        number: u64,
+        value: u64,
+        now: AgreedTime,
+        memory: &mut dyn GuestMemory,
+    ) -> bool {
         let (now, hypervisor) = (self.uptime_ns(now), self.hypervisor);
         self.current_mut().write_register(number, value, now, hypervisor)
             || self
@@ -265,21 +271,21 @@ impl Chipset {
     }
 
     /// The levels of the lines: those of the ISA bus, then inputs 16 to 23 of the I/O APIC.
-    pub fn set_lines(&mut self, lines: u32) {
+    pub(crate) fn set_lines(&mut self, lines: u32) {
         if std::mem::replace(&mut self.lines, lines) != lines {
             self.settle(0);
         }
     }
 
     /// A device writes `data` to `address`, as its MSI says.
-    pub fn signal(&mut self, address: u32, data: u32) {
+    pub(crate) fn signal(&mut self, address: u32, data: u32) {
         if let Some(message) = Message::of_write(address, data) {
             self.deliver(message);
             self.wake();
         }
     }
 
-    pub fn run_timers(&mut self, now: AgreedTime) {
+    pub(crate) fn run_timers(&mut self, now: AgreedTime) {
         let now = self.uptime_ns(now);
         self.each.iter_mut().for_each(|vcpu| vcpu.apic.run(now));
         let pulses = self.hpet.run(now);
@@ -287,19 +293,19 @@ impl Chipset {
     }
 
     /// False: the HPET has taken the PIT's line, or both controllers mask it.
-    pub fn hears_pit(&self) -> bool {
+    pub(crate) fn hears_pit(&self) -> bool {
         self.hpet.route(1) != self.hpet.route(0)
             && !(self.pic.masks_timer() && self.io_apic.masks(TIMER_INPUT as usize))
     }
 
-    pub fn next_event(&self) -> Option<AgreedTime> {
+    pub(crate) fn next_event(&self) -> Option<AgreedTime> {
         let local = self.each.iter().filter_map(|vcpu| vcpu.apic.next_event());
         let due = local.chain(self.hpet.next_event()).min().filter(|_| !self.off)?;
         Some(AgreedTime(self.zero.0.saturating_add(due)))
     }
 
     /// The current vCPU accesses one of the regions. Returns what is read, or written.
-    pub fn access(&mut self, region: usize, operation: Operation, offset: u32, now: AgreedTime) -> u32 {
+    pub(crate) fn access(&mut self, region: usize, operation: Operation, offset: u32, now: AgreedTime) -> u32 {
         let now = self.uptime_ns(now);
         let pulses = if region == HPET { self.hpet.run(now) } else { 0 };
         let data = match operation {
@@ -395,7 +401,7 @@ impl Chipset {
     }
 
     /// Replaces `self` by the saved state, restored at `now`. An error describes the invalid part.
-    pub fn restore(&mut self, saved: Chipset, now: AgreedTime) -> Result<(), &'static str> {
+    pub(crate) fn restore(&mut self, saved: Chipset, now: AgreedTime) -> Result<(), &'static str> {
         let place = |vcpu: &Vcpu| (vcpu.number, vcpu.cores);
         let count = self.each.len();
         if !saved.each.iter().map(place).eq(self.each.iter().map(place)) || !saved.hotplug.is_sound(count as u8) {

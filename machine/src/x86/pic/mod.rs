@@ -9,11 +9,11 @@ mod test;
 use serde::{Deserialize, Serialize};
 
 /// Offset of the first controller's two ports.
-pub const FIRST: u32 = 0;
+pub(crate) const FIRST: u32 = 0;
 /// Offset of the second one's.
-pub const SECOND: u32 = 2;
+pub(crate) const SECOND: u32 = 2;
 /// Offset of the two registers that say which lines are level-triggered.
-pub const TRIGGERS: u32 = 4;
+pub(crate) const TRIGGERS: u32 = 4;
 
 /// The line of the first controller that the second one drives.
 const CASCADE: u8 = 2;
@@ -22,7 +22,7 @@ const EDGE_ONLY: [u8; 2] = [0b0000_0111, 0b0010_0001];
 
 /// Both controllers.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Pic {
+pub(crate) struct Pic {
     chips: [Chip; 2],
 }
 
@@ -195,21 +195,21 @@ impl Pic {
     }
 
     /// Reset: the levels of the lines stay, as devices drive them.
-    pub fn reset(&mut self) {
+    pub(crate) fn reset(&mut self) {
         let lines = self.lines();
         *self = Pic::default();
         self.set_lines(lines);
     }
 
     /// The levels of lines 0 to 15; line 2 is not connected.
-    pub fn set_lines(&mut self, lines: u32) {
+    pub(crate) fn set_lines(&mut self, lines: u32) {
         self.chips[1].set_lines((lines >> 8) as u8);
         self.chips[0].set_lines(lines as u8 & !(1 << CASCADE) | self.chips[0].lines & 1 << CASCADE);
         self.cascade();
     }
 
     /// The levels that devices drive.
-    pub fn lines(&self) -> u32 {
+    pub(crate) fn lines(&self) -> u32 {
         u32::from(self.chips[0].lines & !(1 << CASCADE)) | u32::from(self.chips[1].lines) << 8
     }
 
@@ -224,12 +224,12 @@ impl Pic {
     }
 
     /// Whether the CPU is asked to take an interrupt.
-    pub fn is_asserted(&self) -> bool {
+    pub(crate) fn is_asserted(&self) -> bool {
         self.chips[0].pending().is_some()
     }
 
     /// The CPU takes it: its vector.
-    pub fn acknowledge(&mut self) -> u8 {
+    pub(crate) fn acknowledge(&mut self) -> u8 {
         let second = self.chips[0].pending() == Some(CASCADE);
         let mut vector = self.chips[0].acknowledge();
         if second {
@@ -242,7 +242,7 @@ impl Pic {
     }
 
     /// Guest reads a port.
-    pub fn read(&mut self, offset: u32) -> u8 {
+    pub(crate) fn read(&mut self, offset: u32) -> u8 {
         let chip = usize::from(offset & 2 != 0);
         let value = match offset {
             TRIGGERS.. => self.chips[(offset & 1) as usize].levels,
@@ -253,7 +253,7 @@ impl Pic {
     }
 
     /// Guest writes a port.
-    pub fn write(&mut self, offset: u32, value: u8) {
+    pub(crate) fn write(&mut self, offset: u32, value: u8) {
         match offset {
             TRIGGERS.. => {
                 let chip = (offset & 1) as usize;
@@ -267,7 +267,7 @@ impl Pic {
     }
 
     /// Whether it can have come about.
-    pub fn is_sound(&self) -> bool {
+    pub(crate) fn is_sound(&self) -> bool {
         // The cascade counts from this line.
         if self.chips.iter().any(|chip| chip.first >= 8) {
             return false;

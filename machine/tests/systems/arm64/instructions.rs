@@ -44,7 +44,7 @@ fn some_encodings_compute_what_they_do_on_qemu() {
 }
 
 #[test]
-#[ignore = "takes minutes: make soak"]
+#[ignore = "takes minutes: make test-all"]
 fn all_encodings_compute_what_they_do_on_qemu() {
     compare(&Extent {
         seed: 2,
@@ -57,7 +57,7 @@ fn all_encodings_compute_what_they_do_on_qemu() {
 
 /// The engine generates other code where the host lacks extensions.
 #[test]
-#[ignore = "takes minutes: make soak"]
+#[ignore = "takes minutes: make test-all"]
 fn they_do_on_a_host_without_extensions_too() {
     super::on_another_host("arm64::instructions::some_encodings_compute_what_they_do_on_qemu");
 }

@@ -171,7 +171,7 @@ fn an_aware_guest_reads_its_cluster_and_hears_of_a_loss() {
 
 /// Linux moves the pages of running programs away, and the device wipes code that several engines have translated.
 #[test]
-#[ignore = "takes half a minute: make soak"]
+#[ignore = "takes half a minute: make test-all"]
 fn memory_goes_while_three_processors_use_it() {
     let Some(mut definition) = debian() else { return };
     definition.ram_bytes = 192 << 20;
@@ -204,7 +204,7 @@ fn memory_goes_while_three_processors_use_it() {
 }
 
 #[test]
-#[ignore = "takes half a minute: make soak"]
+#[ignore = "takes half a minute: make test-all"]
 fn a_pc_gets_gigabytes_and_is_aware() {
     let built = support::built("debian/build", &["--board", "pc-x86-64", "--kernel"]);
     let Some((built, debian)) = built.zip(debian()) else {

@@ -101,7 +101,7 @@ fn uefi_starts_with_an_entry_for_the_boot_loader() {
 }
 
 #[test]
-#[ignore = "takes minutes: make soak"]
+#[ignore = "takes minutes: make test-all"]
 fn linux_copies_from_a_cd_to_a_disk_and_recovers_from_a_refused_write() {
     let Some(definition) = definition(SEABIOS, true) else {
         return;

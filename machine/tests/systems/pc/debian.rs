@@ -91,7 +91,7 @@ fn session(definition: &Definition, program: &Path, disturbance: Option<Disturba
 
 /// The second time, the engine is stopped all the time. Other tests do that until the kernel runs.
 #[test]
-#[ignore = "takes minutes: make soak"]
+#[ignore = "takes minutes: make test-all"]
 fn debian_from_its_disk_to_login_and_off_the_same_twice() {
     let (Some(definition), Some(program)) = (debian(), quirks::program()) else {
         return;
@@ -115,7 +115,7 @@ fn debian_from_its_disk_to_login_and_off_the_same_twice() {
 }
 
 #[test]
-#[ignore = "boots Debian once more: make soak"]
+#[ignore = "boots Debian once more: make test-all"]
 fn debian_uses_v3() {
     let Some(definition) = debian() else { return };
     let mut machine = Machine::new(&with_v3(definition.clone())).unwrap();

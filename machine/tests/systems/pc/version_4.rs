@@ -207,7 +207,7 @@ fn linux_keeps_time_by_the_reference_tsc_page() {
 }
 
 #[test]
-#[ignore = "boots Linux twice: make soak"]
+#[ignore = "boots Linux twice: make test-all"]
 fn linux_uses_virtio_scsi_in_the_same_way_on_every_node() {
     let Some(definition) = definition(SEABIOS) else { return };
     let commands = [WAIT_FOR_DISKS, FIND_LARGE]

@@ -124,7 +124,7 @@ fn races_end_alike_on_every_host() {
 }
 
 #[test]
-#[ignore = "takes minutes: make soak"]
+#[ignore = "takes minutes: make test-all"]
 fn many_races_end_alike_on_every_host() {
     races(3..60);
 }

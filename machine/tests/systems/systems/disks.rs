@@ -1,4 +1,4 @@
-//! Distributions on disks with boot loaders of their own. They take minutes, so `make soak` boots them. Each time,
+//! Distributions on disks with boot loaders of their own. They take minutes, so `make test-all` boots them. Each time,
 //! `machine/tests/systems/firmware.rs` and `machine/tests/systems/pc` start Debian's kernel in the same two ways.
 
 use std::path::Path;
@@ -50,7 +50,7 @@ fn plays(system: &str, script: Script) {
 }
 
 #[test]
-#[ignore = "takes minutes: make soak"]
+#[ignore = "takes minutes: make test-all"]
 fn alpine_starts_from_its_disk_with_uefi() {
     let script = [
         ("UEFI firmware", typed("\r")),
@@ -63,7 +63,7 @@ fn alpine_starts_from_its_disk_with_uefi() {
 }
 
 #[test]
-#[ignore = "takes minutes: make soak"]
+#[ignore = "takes minutes: make test-all"]
 fn alpine_starts_from_its_disk_with_a_bios() {
     let script = [
         ("login: ", typed("root\r")),
@@ -74,7 +74,7 @@ fn alpine_starts_from_its_disk_with_a_bios() {
 }
 
 #[test]
-#[ignore = "takes minutes: make soak"]
+#[ignore = "takes minutes: make test-all"]
 fn debian_13_starts_from_its_disk_with_uefi() {
     let script = [
         ("UEFI firmware", typed("\r")),
@@ -87,14 +87,14 @@ fn debian_13_starts_from_its_disk_with_uefi() {
 
 /// Debian 13's kernel.
 #[test]
-#[ignore = "takes minutes: make soak"]
+#[ignore = "takes minutes: make test-all"]
 fn debians_installer_asks_for_a_language_on_arm64() {
     let script = [("UEFI firmware", typed("\r")), ("Select a language", typed(""))];
     plays("installer-arm64", &script);
 }
 
 #[test]
-#[ignore = "takes minutes: make soak"]
+#[ignore = "takes minutes: make test-all"]
 fn debians_installer_asks_for_a_language_on_a_pc() {
     plays("installer-x86-64", &[("Select a language", typed(""))]);
 }

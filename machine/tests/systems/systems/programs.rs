@@ -67,19 +67,19 @@ fn prints_what_the_host_prints(board: &str, architecture: &str, hardware: fn(Def
 }
 
 #[test]
-#[ignore = "takes minutes: make soak"]
+#[ignore = "takes minutes: make test-all"]
 fn real_programs_are_right_on_a_pc() {
     prints_what_the_host_prints("pc-x86-64", "amd64", |it| it);
 }
 
 #[test]
-#[ignore = "takes minutes: make soak"]
+#[ignore = "takes minutes: make test-all"]
 fn real_programs_are_right_on_a_pc_with_v3() {
     prints_what_the_host_prints("pc-x86-64", "amd64", crate::support::with_v3);
 }
 
 #[test]
-#[ignore = "takes minutes: make soak"]
+#[ignore = "takes minutes: make test-all"]
 fn real_programs_are_right_on_arm64() {
     prints_what_the_host_prints("virt-arm64", "arm64", |it| it);
 }

@@ -5,7 +5,7 @@ use crate::testing::*;
 use crate::{Config, Translated};
 
 /// One call.
-pub enum Step {
+pub(super) enum Step {
     In(Vec<u8>, NodeId),
     Proved(Vec<u8>),
     Out(Vec<u8>),
@@ -79,7 +79,7 @@ impl Dice {
 }
 
 /// The calls of a seed, with their times.
-pub fn steps(seed: u64, count: usize) -> impl Iterator<Item = (Step, AgreedTime)> {
+pub(super) fn steps(seed: u64, count: usize) -> impl Iterator<Item = (Step, AgreedTime)> {
     let (mut dice, mut now) = (Dice(seed), 0);
     (0..count).map(move |_| {
         now += dice.of(&[0, 0, 0, 1, 1, 10, 300, 2_000]) * dice.of(&[1, 1, 1, 1, 1, 1, 1, 50]) * 1_000_000;
@@ -88,7 +88,7 @@ pub fn steps(seed: u64, count: usize) -> impl Iterator<Item = (Step, AgreedTime)
 }
 
 /// Makes a call, and returns all that it hands out as text.
-pub fn call(nat: &mut Nat, step: &Step, now: AgreedTime) -> String {
+pub(super) fn call(nat: &mut Nat, step: &Step, now: AgreedTime) -> String {
     let done = match step {
         Step::In(packet, node) => nat.inbound(packet, *node, now),
         Step::Proved(packet) => nat.accept(packet, 1400, NODE, now),

@@ -35,7 +35,7 @@ use quorate_protocol::log::LogError;
 use chunks::{CHUNK_BYTES, Chunks};
 pub use manifest::{Item, Manifest};
 pub use mend::Mended;
-pub use renew::RenewError;
+pub(crate) use renew::RenewError;
 pub use take::{Origin, Taken};
 
 /// Why a backup cannot be made or used.

@@ -26,7 +26,8 @@ mod vouch;
 mod write;
 
 pub use built::Built;
-pub use draft::{Draft, Filled, Record, place};
+pub(crate) use draft::Filled;
+pub use draft::{Draft, Record, place};
 pub use load::{LoadError, Loaded};
 pub(crate) use quorate_store::copies::index::has_contents;
 pub(crate) use quorate_store::transfer::ZSTD_LEVEL;

@@ -22,7 +22,12 @@ pub struct Trust<'a> {
 ///
 /// # Errors
 /// The database cannot be read.
-pub async fn is_vouched(log: &impl Log, trust: Trust<'_>, index: Index, digest: [u8; 32]) -> Result<bool, LogError> {
+pub(crate) async fn is_vouched(
+    log: &impl Log,
+    trust: Trust<'_>,
+    index: Index,
+    digest: [u8; 32],
+) -> Result<bool, LogError> {
     let Trust { keys, inviter } = trust;
     let mut votes: BTreeMap<NodeId, bool> = BTreeMap::new();
     let mut from = index;

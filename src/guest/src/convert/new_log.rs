@@ -54,7 +54,7 @@ pub(super) fn keys(cluster: &Cluster, genesis: &Entry) -> Result<Vec<Keys>, Conv
 
 impl NewLog {
     /// The log in which `machine` goes on, `gap_ns` of real time after it has stopped. It is of `definition`, which is that of `genesis`.
-    pub fn new(
+    pub(crate) fn new(
         cluster: &Cluster,
         (genesis, definition): (Entry, &Definition),
         keys: Vec<Keys>,
@@ -97,7 +97,7 @@ impl NewLog {
     }
 
     /// Stores it as the new machine `name`, and loads it again as a node does.
-    pub async fn store(
+    pub(crate) async fn store(
         self,
         url: &str,
         name: &str,
@@ -109,7 +109,12 @@ impl NewLog {
     }
 
     /// The same into a `log` that is empty.
-    pub async fn write(self, log: &AnyLog, cluster: &Cluster, definition: &Definition) -> Result<(), ConvertError> {
+    pub(crate) async fn write(
+        self,
+        log: &AnyLog,
+        cluster: &Cluster,
+        definition: &Definition,
+    ) -> Result<(), ConvertError> {
         let name = &cluster.machine;
         let NewLog { entries, draft, keys } = self;
         let alone = |is_so: bool| match is_so {

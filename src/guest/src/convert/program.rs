@@ -55,7 +55,7 @@ pub(super) fn installed() -> Vec<PathBuf> {
 impl OldProgram {
     /// Checks that the program at `path` is the old one: all releases print the same version, but only that one makes tables of
     /// version 3. Its files go into `scratch`.
-    pub async fn probe(path: &Path, scratch: &Path) -> Result<OldProgram, ConvertError> {
+    pub(super) async fn probe(path: &Path, scratch: &Path) -> Result<OldProgram, ConvertError> {
         let folder = tempfile::Builder::new()
             .prefix("quorate-convert-")
             .permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700))
@@ -77,7 +77,7 @@ impl OldProgram {
     }
 
     /// The machine at the end of `tail`. `settings`: the node's file.
-    pub async fn execute(
+    pub(super) async fn execute(
         &self,
         old: (&OldStore, &Named),
         tail: &Tail,

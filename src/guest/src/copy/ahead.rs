@@ -94,16 +94,14 @@ impl Begun {
 
 /// Pages of the guest's memory that are in the file already, because the last draft had all of them.
 #[derive(Default)]
-pub struct Ahead {
+pub(crate) struct Ahead {
     written: Arc<PagesInFile>,
 }
 
 impl Ahead {
-    /// Does nothing: a draft needs no preparation.
-    pub fn look(&mut self, _copy: &LocalCopy, _guest: &Guest, _since: Option<&Mark>) {}
-
     /// The draft of `guest` after `entry`; see [`Draft::take`].
-    pub fn take(
+    #[cfg(test)]
+    pub(crate) fn take(
         &mut self,
         copy: &LocalCopy,
         (guest, entry): (&mut Guest, &Entry),

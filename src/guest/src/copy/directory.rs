@@ -59,7 +59,7 @@ pub(super) struct Head {
 }
 
 impl Head {
-    pub fn new(id: &str, runs: &Runs, digest: [u8; 32], description: Vec<u8>, row: Row) -> Head {
+    pub(super) fn new(id: &str, runs: &Runs, digest: [u8; 32], description: Vec<u8>, row: Row) -> Head {
         Head {
             id: id.to_owned(),
             runs: runs.names(),
@@ -69,7 +69,7 @@ impl Head {
         }
     }
 
-    pub fn listing(&self) -> Listing {
+    pub(super) fn listing(&self) -> Listing {
         Listing {
             id: self.id.clone(),
             runs: self.runs.clone(),
@@ -77,11 +77,11 @@ impl Head {
         }
     }
 
-    pub fn index(&self) -> Index {
+    pub(super) fn index(&self) -> Index {
         self.row.0
     }
 
-    pub fn entry(&self) -> Option<Entry> {
+    pub(super) fn entry(&self) -> Option<Entry> {
         self.row.entry()
     }
 }

@@ -28,12 +28,12 @@ pub(super) struct Wanted {
 }
 
 impl Wanted {
-    pub fn damaged(&self, what: impl ToString) -> LoadError {
+    pub(super) fn damaged(&self, what: impl ToString) -> LoadError {
         let (index, what) = (self.index, what.to_string());
         LoadError::Damaged { index, what }
     }
 
-    pub fn key(&self, place: &Place) -> Result<u64, LoadError> {
+    pub(super) fn key(&self, place: &Place) -> Result<u64, LoadError> {
         match index::is_possible(place) {
             true => Ok(index::key(place)),
             false => Err(self.damaged(format!("there is no block {} of space {}", place.number, place.space))),
@@ -59,7 +59,7 @@ pub(super) struct Fetching<'a> {
 }
 
 impl<'a> Fetching<'a> {
-    pub fn new(copy: Arc<LocalCopy>, wanted: &'a Wanted, runs: Runs, replaced: BTreeSet<u32>) -> Fetching<'a> {
+    pub(super) fn new(copy: Arc<LocalCopy>, wanted: &'a Wanted, runs: Runs, replaced: BTreeSet<u32>) -> Fetching<'a> {
         let (count, records) = (0, Vec::new());
         let so_far = Fetched {
             copy,
@@ -75,7 +75,11 @@ impl<'a> Fetching<'a> {
     }
 
     /// Takes all blocks of `source`. If it `is_resumable`, the directory names what it has so far.
-    pub async fn take(&mut self, source: impl Source<Error = LogError>, is_resumable: bool) -> Result<(), LoadError> {
+    pub(super) async fn take(
+        &mut self,
+        source: impl Source<Error = LogError>,
+        is_resumable: bool,
+    ) -> Result<(), LoadError> {
         take_all(source, self.wanted.index, |page| {
             self.put(&page)?;
             if !is_resumable {
@@ -134,7 +138,7 @@ impl<'a> Fetching<'a> {
     }
 
     /// Lets a later fetch go on after the block `last`.
-    pub fn save(&mut self, last: (i64, i64)) -> io::Result<()> {
+    pub(super) fn save(&mut self, last: (i64, i64)) -> io::Result<()> {
         self.write_run()?;
         let (Fetched { copy, runs, .. }, &Wanted { index, digest, .. }) = (&self.so_far, self.wanted);
         let (id, runs) = (copy.id.clone(), runs.names());
@@ -145,7 +149,7 @@ impl<'a> Fetching<'a> {
         Ok(())
     }
 
-    pub fn finish(mut self) -> Result<Fetched, LoadError> {
+    pub(super) fn finish(mut self) -> Result<Fetched, LoadError> {
         self.write_run().map_err(LoadError::Copy).map(|()| self.so_far)
     }
 }

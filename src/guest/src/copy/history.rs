@@ -37,7 +37,7 @@ struct Inherited {
 
 impl History {
     /// Of the file of blocks with this `id` and `length`. The slots of `runs` are `used`, and it adds those of its checkpoints.
-    pub fn open(directory: &Directory, (id, length): (&str, u64), runs: &Runs, used: &mut Vec<bool>) -> History {
+    pub(super) fn open(directory: &Directory, (id, length): (&str, u64), runs: &Runs, used: &mut Vec<bool>) -> History {
         let (mut inherited, mut known) = (Inherited::default(), runs.clone());
         for (index, listing) in directory.listings().into_iter().rev().filter(|(_, it)| it.id == id) {
             inherited.checkpoints.insert(index);
@@ -63,13 +63,13 @@ impl History {
     }
 
     /// These slots belong only to the checkpoint that the directory had before this process.
-    pub fn inherit(&mut self, numbers: BTreeSet<u32>) {
+    pub(super) fn inherit(&mut self, numbers: BTreeSet<u32>) {
         let newest = self.inherited.checkpoints.last().copied().unwrap_or_default();
         self.inherited.numbers.entry(newest).or_default().extend(numbers);
     }
 
     /// Frees what it has inherited, unless a checkpoint needs it. The directory names the one that this process has loaded, or a later one.
-    pub fn release(&mut self, slots: &Arc<Slots>) {
+    pub(super) fn release(&mut self, slots: &Arc<Slots>) {
         let oldest = self.inherited.checkpoints.first().copied().unwrap_or(Index(u64::MAX));
         let freed = self.inherited.numbers.extract_if(..oldest, |_, _| true);
         freed
@@ -78,7 +78,7 @@ impl History {
     }
 
     /// The process has loaded `head`, whose blocks have this `hold`. It is added if it `is_listed`.
-    pub fn begin_with(
+    pub(super) fn begin_with(
         &mut self,
         directory: &Directory,
         head: &Head,
@@ -94,12 +94,12 @@ impl History {
         Ok(())
     }
 
-    pub fn has(&self, index: Index) -> bool {
+    pub(super) fn has(&self, index: Index) -> bool {
         self.holds.contains_key(&index)
     }
 
     /// The blocks of `head` are on the disk.
-    pub fn add(
+    pub(super) fn add(
         &mut self,
         directory: &Directory,
         (head, readable): (&Head, ReadableState),
@@ -117,11 +117,11 @@ impl History {
         directory.publish(&file_name(head.index()), &contents)
     }
 
-    pub fn confirm(&mut self, index: Index) {
+    pub(super) fn confirm(&mut self, index: Index) {
         self.unconfirmed.remove(&index);
     }
 
-    pub fn remove(&mut self, directory: &Directory, index: Index) -> io::Result<()> {
+    pub(super) fn remove(&mut self, directory: &Directory, index: Index) -> io::Result<()> {
         unless_gone(std::fs::remove_file(directory.path().join(file_name(index))))?;
         self.holds.remove(&index);
         self.unconfirmed.remove(&index);
@@ -130,7 +130,7 @@ impl History {
     }
 
     /// Removes the checkpoints that the store has given up. It has the `agreed` ones, ascending; `None`: it needs no copy's.
-    pub fn retire(&mut self, directory: &Directory, agreed: Option<&[Header]>) -> io::Result<()> {
+    pub(super) fn retire(&mut self, directory: &Directory, agreed: Option<&[Header]>) -> io::Result<()> {
         let is_needed = |index: Index| {
             agreed.is_some_and(|agreed| {
                 agreed.last().is_none_or(|newest| index > newest.index) || agreed.iter().any(|it| it.index == index)

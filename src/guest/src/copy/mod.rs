@@ -58,7 +58,7 @@ use crate::checkpoint::{Draft, Filled, ZSTD_LEVEL, has_contents};
 use crate::files::scratch::{ScratchFile, Shared};
 use history::History;
 
-pub use ahead::Ahead;
+pub(crate) use ahead::Ahead;
 pub use copier::{Condition, Copier, Keeping, Source};
 pub use directory::{Directory, Kept};
 pub use holders::{holders, nodes, open_store};
@@ -167,7 +167,7 @@ impl LocalCopy {
 
     /// `definition` with disks that write into this copy's file.
     #[must_use]
-    pub fn fitted(&self, definition: &Definition) -> Definition {
+    pub(crate) fn fitted(&self, definition: &Definition) -> Definition {
         let mut definition = definition.clone();
         for disk in definition.media_mut() {
             disk.slots = Arc::clone(&self.slots);

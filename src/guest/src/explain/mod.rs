@@ -12,7 +12,8 @@ use std::fmt;
 
 use serde::Serialize;
 
-pub use describe::{Described, DescribedInput, describe};
+pub use describe::describe;
+pub(crate) use describe::{Described, DescribedInput};
 pub use packet::packet;
 pub use time::rfc3339;
 

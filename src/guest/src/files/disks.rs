@@ -307,7 +307,7 @@ fn unopened(path: &Path, error: io::Error) -> ConfigError {
 }
 
 /// What is wrong with an image, and what to do.
-pub fn unreadable_image(path: &Path, error: &ImageError) -> ConfigError {
+pub(crate) fn unreadable_image(path: &Path, error: &ImageError) -> ConfigError {
     let fix = match error {
         ImageError::Io(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
             return unusable(path, "the image is cut off: the file ends too early".into(), DAMAGED);

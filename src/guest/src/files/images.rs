@@ -48,7 +48,7 @@ impl GuestFiles {
     ///
     /// # Errors
     /// Also that this is not possible.
-    pub fn open_with(cluster: &Cluster, folder: &Path) -> Result<GuestFiles, ConfigError> {
+    pub(crate) fn open_with(cluster: &Cluster, folder: &Path) -> Result<GuestFiles, ConfigError> {
         GuestFiles::open_by(&(Arc::new(Plain) as _), cluster, folder)
     }
 

@@ -11,7 +11,7 @@ use crate::state::{Guest, GuestError, Outcome};
 /// Agreed time of a step, in nanoseconds.
 pub const STEP_NS: u64 = 10_000_000;
 /// Instructions granted for a step, at first: a guest of 1,000 million instructions a second.
-pub const STEP_TICKS: u64 = 10_000_000;
+pub(crate) const STEP_TICKS: u64 = 10_000_000;
 
 /// Why the guest could not be started.
 #[derive(Debug, thiserror::Error)]

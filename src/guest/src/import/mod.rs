@@ -19,7 +19,7 @@ use crate::files::{disks, unpacked};
 use crate::settings::{ConfigError, Disk, path_text};
 use bundle::{Bundle, Read};
 pub use pc::{Devices, complete_pc};
-pub use proposal::{CHOSEN, DIFFERS};
+pub use proposal::CHOSEN;
 pub use proposal::{Difference, Proposal};
 
 /// What to look at.

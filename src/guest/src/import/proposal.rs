@@ -6,7 +6,7 @@ use std::fmt;
 use toml::Value;
 
 /// Begins each comment that says where the settings differ from an appliance's description.
-pub const DIFFERS: &str = "# the appliance has ";
+pub(crate) const DIFFERS: &str = "# the appliance has ";
 /// Begins the comment that says which disks and NICs a PC gets, and why.
 pub const CHOSEN: &str = "# the guest gets ";
 /// A comment names so many parts, with so many characters each.

@@ -18,10 +18,11 @@ mod seeker;
 pub mod show;
 mod source;
 mod start;
-pub mod translate;
+pub(crate) mod translate;
 
-pub use moment::{Moment, MomentError};
-pub use rebuilt::{Part, Rebuilt, ReplayObserver};
+pub use moment::Moment;
+pub(crate) use rebuilt::ReplayObserver;
+pub use rebuilt::{Part, Rebuilt};
 pub use seeker::Seeker;
 pub use source::Source;
 pub use start::{Start, Wanted, begin};

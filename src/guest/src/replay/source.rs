@@ -82,7 +82,7 @@ impl Source {
     ///
     /// # Errors
     /// The database is away, or the entry is damaged.
-    pub fn earliest(&self) -> Result<Entry, ReplayError> {
+    pub(crate) fn earliest(&self) -> Result<Entry, ReplayError> {
         if self.last()? == Index(0) || self.holds(Index(1))? {
             return self.first();
         }
@@ -127,7 +127,7 @@ impl Source {
     ///
     /// # Errors
     /// Like [`Source::load`]; or they vouch for none.
-    pub fn load_vouched(
+    pub(crate) fn load_vouched(
         &self,
         definition: &Definition,
         networks: &[NetworkConfig],

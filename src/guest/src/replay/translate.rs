@@ -19,7 +19,7 @@ struct Walk {
 /// The physical address of `address` in the current address space. Without an MMU, or with the MMU off, both are the same.
 /// `None`: nothing is mapped there.
 #[must_use]
-pub fn physical(machine: &Machine, address: u64) -> Option<u64> {
+pub(crate) fn physical(machine: &Machine, address: u64) -> Option<u64> {
     let registers = machine.registers();
     let value = |wanted: &str| {
         let found = registers.iter().find(|(name, _)| *name == wanted);

@@ -118,7 +118,7 @@ impl Checkpoints {
 
     /// What the key for this kind of `store` says, if the settings name it.
     #[must_use]
-    pub fn has_blocks_in(&self, store: &Store) -> Option<bool> {
+    pub(crate) fn has_blocks_in(&self, store: &Store) -> Option<bool> {
         match store {
             Store::Sqlite(_) => None,
             Store::Postgresql(_) => self.database_blocks,

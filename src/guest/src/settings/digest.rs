@@ -161,7 +161,7 @@ impl Cluster {
 
     /// The digest without disks and networks: of what cannot change while the guest runs. `files`: those that are no disks.
     #[must_use]
-    pub fn fixed_digest(&self, files: &[(&'static str, [u8; 32])]) -> [u8; 32] {
+    pub(crate) fn fixed_digest(&self, files: &[(&'static str, [u8; 32])]) -> [u8; 32] {
         let mut bare = self.clone();
         (bare.guest.disks, bare.guest.macs, bare.networks) = Default::default();
         bare.digest(files).digest

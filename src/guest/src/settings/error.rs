@@ -109,7 +109,7 @@ impl ConfigError {
 
     /// Whether the cause is a host's name, which a name server may know later.
     #[must_use]
-    pub fn is_unresolved(&self) -> bool {
+    pub(crate) fn is_unresolved(&self) -> bool {
         matches!(self, ConfigError::Unresolved(_))
     }
 

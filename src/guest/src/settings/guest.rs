@@ -25,12 +25,14 @@ use super::screen::ScreenTable;
 use super::several::OneOrMore;
 use super::values::{Bounded, Mac, NicModel};
 use super::{ConfigError, paths, several};
-pub use boot_order::BootDisk;
+pub(crate) use boot_order::BootDisk;
+pub use disk::Disk;
 use disk::DiskTable;
-pub use disk::{Bus, Disk, Media};
+pub(crate) use disk::{Bus, Media};
 pub use pc::{PC_CPU, PC_HARDWARE};
 use supervision::CheckTable;
-pub use supervision::{CatchUp, Check, Connection, OnPowerOff, Supervision, WallClock};
+pub use supervision::{CatchUp, Check, Connection};
+pub(crate) use supervision::{OnPowerOff, Supervision, WallClock};
 
 /// A board has slots for a few.
 pub(crate) const DISKS_MAX: usize = 4;
@@ -468,7 +470,7 @@ impl Guest {
 
     /// Whether its screen is a PC's VGA.
     #[must_use]
-    pub fn has_vga(&self) -> bool {
+    pub(crate) fn has_vga(&self) -> bool {
         self.screen.is_some_and(|screen| screen.device == ScreenDevice::Vga)
     }
 
@@ -489,7 +491,7 @@ impl Guest {
 
     /// What it chooses of what its board leaves open.
     #[must_use]
-    pub fn board_options(&self) -> BoardOptions {
+    pub(crate) fn board_options(&self) -> BoardOptions {
         BoardOptions {
             virtio: self.virtio,
             cpus: self.cpus.zip(self.cpus_max).map(|(boot, max)| Cpus { boot, max }),

@@ -19,7 +19,7 @@ const GROUP: u32 = 0o070;
 ///
 /// # Errors
 /// If it cannot be read, is readable by everybody, or is not 64 hexadecimal digits.
-pub fn read_key_file(path: &Path) -> Result<ClusterKey, ConfigError> {
+pub(crate) fn read_key_file(path: &Path) -> Result<ClusterKey, ConfigError> {
     let fix = "generate one with `quorate key new FILE` and copy it to every node; name it as key_file";
     read_secret(path, "the cluster's key", fix).map(ClusterKey)
 }

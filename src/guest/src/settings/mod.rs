@@ -47,21 +47,25 @@ mod test;
 
 pub use approval::{MOVE_APPROVAL, ROOT_KEY, ROOT_PUB};
 pub use checkpoint::Checkpoints;
-pub use cloud_init::CloudInit;
-pub use cluster::{Cluster, ClusterNode, Detect, Timing};
-pub use digest::ClusterDigest;
+pub(crate) use cloud_init::CloudInit;
+pub use cluster::{Cluster, ClusterNode, Detect};
 pub use error::ConfigError;
 pub use files::{Files, Pending, Settings};
 pub(crate) use guest::DISKS_MAX;
-pub use guest::{Boot, BootDisk, Bus, Disk, Execution, Guest, Media, PC_CPU, PC_HARDWARE};
-pub use guest::{CatchUp, Check, Connection, OnPowerOff, Supervision, WallClock};
+pub use guest::{Boot, Disk, Execution, Guest, PC_CPU, PC_HARDWARE};
+pub(crate) use guest::{BootDisk, Bus};
+pub use guest::{CatchUp, Check, Connection};
+pub(crate) use guest::{OnPowerOff, Supervision, WallClock};
 pub use guest_file::{guest_keys, read_guest, read_table};
-pub use key::{check_secret, create_key_file, read_key_file, read_node_key, read_operator_key};
+pub(crate) use key::read_key_file;
+pub use key::{check_secret, create_key_file, read_node_key, read_operator_key};
 pub use logged::LoggedSettings;
 pub use moved::Moves;
 #[cfg(test)]
+pub(crate) use network::PortSettings;
+#[cfg(test)]
 pub(crate) use network::QUALIFIED_RULES_MAX;
-pub use network::{Mode, Network, PortSettings, all_external, routed_prefix};
+pub use network::{Mode, Network, all_external, routed_prefix};
 pub(crate) use network::{first_defaults, shown_rules};
 pub use node::{Config, Hooks, Limits, LogFormat, LogSettings, Metrics, NeedLinks, Tap, Uplink};
 pub use paths::path_text;
@@ -70,6 +74,11 @@ pub use screen::Vnc;
 pub use shared::{APPROVAL, Difference, Hardware, LOCAL_KEYS, Revised, SharedSettings, by_hash, each_path, hash_in};
 pub use sources::{Edit, EditState};
 pub use taps::usual_taps;
-pub use values::{Blake3, Bounded, Egress, Mac, NicModel, Release, Store};
+#[cfg(test)]
+pub(crate) use values::Blake3;
+pub(crate) use values::Bounded;
+#[cfg(test)]
+pub(crate) use values::NicModel;
+pub use values::{Egress, Mac, Release, Store};
 pub use web::Web;
 pub use witness::Witness;

@@ -98,7 +98,7 @@ pub enum EditState {
 
 impl Sources {
     /// The one function that gives the settings.
-    pub fn resolve(&self) -> Resolved {
+    pub(crate) fn resolve(&self) -> Resolved {
         // A repair or an invitation writes the log's settings into the file.
         let log = self
             .log
@@ -133,7 +133,7 @@ impl Sources {
 
     /// Compares `settings` with those of the log's `entry`, or else of the first run. The guest's files and the hosts may differ for
     /// other reasons than an edit.
-    pub fn unshared(&self, settings: &SharedSettings, entry: u64) -> Vec<Difference> {
+    pub(crate) fn unshared(&self, settings: &SharedSettings, entry: u64) -> Vec<Difference> {
         let agreed = self.log.as_ref().map(|it| &it.settings).or(self.run.first.as_ref());
         let edits = agreed
             .filter(|it| it.0.entry() == entry)
@@ -145,7 +145,7 @@ impl Sources {
     }
 
     /// The node goes from the settings `before` to those that are `logged`. It has last read the file as `read`.
-    pub fn cut_over(&mut self, read: &SharedSettings, before: &SharedSettings, logged: &SharedSettings) {
+    pub(crate) fn cut_over(&mut self, read: &SharedSettings, before: &SharedSettings, logged: &SharedSettings) {
         let first = self.log.as_ref().and_then(|log| log.first.clone());
         let first = first.or_else(|| before.revised().is_none().then(|| Text(before.clone())));
         // A start applies no edit of a disk or NIC, although the node has its keys from then on.
@@ -183,7 +183,7 @@ impl Sources {
     }
 
     /// The node has opened everything with these `settings`: the next ones, perhaps with the guest of a checkpoint.
-    pub fn start(&mut self, settings: &SharedSettings) {
+    pub(crate) fn start(&mut self, settings: &SharedSettings) {
         self.run.first.get_or_insert_with(|| Text(settings.clone()));
         self.run.settings = Some(Text(settings.clone()));
     }

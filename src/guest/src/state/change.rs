@@ -174,7 +174,7 @@ impl Guest {
 
     /// The disks and cards that its machine has now.
     #[must_use]
-    pub fn present_device_config(&self) -> Option<&DeviceConfig> {
+    pub(crate) fn present_device_config(&self) -> Option<&DeviceConfig> {
         Some(&self.changes.as_ref()?.device_configs.present)
     }
 

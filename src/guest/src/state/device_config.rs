@@ -293,7 +293,8 @@ impl DeviceConfig {
 
     /// What a program with only the first revision of the translation makes of the same settings.
     #[must_use]
-    pub fn in_first_revision(mut self) -> DeviceConfig {
+    #[cfg(test)]
+    pub(crate) fn in_first_revision(mut self) -> DeviceConfig {
         for nic in &mut self.nics {
             nic.network = nic.network.in_first_revision();
         }

@@ -77,7 +77,7 @@ impl DeviceConfig {
 
     /// Whether it needs a program of release 0.5.0 or later.
     #[must_use]
-    pub fn is_extended(&self) -> bool {
+    pub(crate) fn is_extended(&self) -> bool {
         self.extension != Extension::default()
     }
 }

@@ -53,7 +53,7 @@ pub use network_config::NetworkConfig;
 pub use outcome::append_serial;
 pub use outcome::{Effect, Outcome, Output};
 pub use port::Port;
-pub use saved::{GuestAssembly, Saved};
+pub use saved::GuestAssembly;
 pub use stopped::Care;
 pub use stopped::Stopped;
 pub use supervisor::{AgentView, FileSystem, GuestView, Restart, TRIM, Trimmed, fuzz_answers};

@@ -17,7 +17,7 @@ impl Guest {
 
     /// Whether a repeat has yet to run before the `next` entry.
     #[must_use]
-    pub fn has_repeat_before(&self, next: &Entry) -> bool {
+    pub(crate) fn has_repeat_before(&self, next: &Entry) -> bool {
         self.repeats < self.cluster_state.repeats_before(next)
     }
 
@@ -77,7 +77,7 @@ impl Guest {
     }
 
     /// Its second half, like [`Guest::finish`]. A failure of the machine is one of the next entry, and is voted on there.
-    pub fn finish_repeat(&mut self, begun: Begun, outputs: machine::Outputs) -> Outcome {
+    pub(crate) fn finish_repeat(&mut self, begun: Begun, outputs: machine::Outputs) -> Outcome {
         let outcome = self.conclude(self.applied.next(), begun, outputs);
         Outcome { vote: false, ..outcome }
     }

@@ -64,7 +64,7 @@ pub(super) struct Planned {
 }
 
 /// A relative path in `wanted` is one from `directory`, unless the settings in force have it.
-pub fn plan(
+pub(super) fn plan(
     change: &Change<'_>,
     (socket, status): (&Path, &Status),
     mut wanted: SharedSettings,
@@ -465,7 +465,7 @@ impl Host {
     }
 
     /// Removes the files from the database that only the settings `before` name.
-    pub fn withdraw(&self, before: &SharedSettings, now: &SharedSettings) {
+    pub(crate) fn withdraw(&self, before: &SharedSettings, now: &SharedSettings) {
         for hash in before.hashes().difference(&now.hashes()) {
             let removed = runtime().and_then(|runtime| Ok(runtime.block_on(fetched::remove(&self.config, hash))?));
             removed.unwrap_or_else(|failure| {

@@ -28,7 +28,7 @@ pub(crate) const KEY: &str = "store.key";
 const FATE_WITHIN: Duration = Duration::from_secs(5);
 
 /// The URL of a new store on these hosts. Each member's ports follow from the node's.
-pub fn url(nodes: &[(String, SocketAddr)], witness: Option<&(String, SocketAddr)>) -> Result<String, Failure> {
+pub(crate) fn url(nodes: &[(String, SocketAddr)], witness: Option<&(String, SocketAddr)>) -> Result<String, Failure> {
     let member = |(name, peer): &(String, SocketAddr)| Member::beside(name, *peer);
     let url = Url {
         members: nodes.iter().take(NODE_MEMBERS_MAX).chain(witness).map(member).collect(),
@@ -124,7 +124,7 @@ pub(crate) fn check_first_host(config: &Config, url: &Url) -> Result<(), Failure
 }
 
 /// What is protected while hosts join.
-pub fn explain(url: &Url) -> &'static str {
+pub(crate) fn explain(url: &Url) -> &'static str {
     match url.members.len() {
         1 => "The store is on this host alone: if this host is lost, the machine is lost.\n",
         2 => {
@@ -163,7 +163,7 @@ pub(super) fn fetch_files(prepared: &Prepared, time_limit: Duration) -> Result<(
 }
 
 /// The invitation of a witness: it gets only the store's URL and key of what `as_node` has.
-pub fn of_witness(as_node: &Invitation, url: &Url) -> Invitation {
+pub(crate) fn of_witness(as_node: &Invitation, url: &Url) -> Invitation {
     let Invitation {
         machine, node: name, ..
     } = as_node;

@@ -7,7 +7,8 @@ use quorate_store::AnyLog;
 
 use super::InstallError;
 
-pub use stored::{GuestFile, name};
+pub(crate) use stored::GuestFile;
+pub use stored::name;
 
 /// See [`stored::send`].
 ///

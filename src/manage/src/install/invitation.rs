@@ -17,7 +17,7 @@ const BYTES_MAX: usize = 1 << 20;
 const ZSTD_LEVEL: i32 = 19;
 
 /// A file that only root may read: its name, and what is in it.
-pub type Secret = (String, Vec<u8>);
+pub(crate) type Secret = (String, Vec<u8>);
 
 /// A node's settings and secrets. Its text is `quorate1-` and base64url (RFC 4648, section 5) of zstd of postcard, and a checksum.
 /// `holdings_mib` follows the other fields if it is known.

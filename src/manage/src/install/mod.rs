@@ -15,13 +15,14 @@ mod invitation;
 mod resolvers;
 mod settings;
 
-pub use invitation::{Invitation, InvitationError, Invited, Secret};
-pub use quorate_guest::settings::each_path;
+pub(crate) use invitation::{Invitation, InvitationError, Invited, Secret};
+pub(crate) use quorate_guest::settings::each_path;
 pub use quorate_host::rights::USER;
-pub use resolvers::name_servers;
+pub(crate) use resolvers::name_servers;
+pub use settings::interfaces;
 pub(crate) use settings::moved_guest;
 pub(crate) use settings::network_keys;
-pub use settings::{MachineSpec, NODE_KEY, NetworkSpec, NewNode, interfaces, node_toml};
+pub(crate) use settings::{MachineSpec, NODE_KEY, NetworkSpec, NewNode};
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -187,12 +188,12 @@ impl Staged {
         })
     }
 
-    pub fn path(&self) -> &Path {
+    pub(crate) fn path(&self) -> &Path {
         self.folder.path()
     }
 
     /// See [`Prepared::finish`].
-    pub fn finish(self) -> Result<PathBuf, InstallError> {
+    pub(crate) fn finish(self) -> Result<PathBuf, InstallError> {
         let to = Path::new(SETTINGS).join(&self.machine);
         if self.replaces_witness {
             return replace_contents(self.path(), &to).map_err(at(&to)).map(|()| to);
@@ -376,7 +377,7 @@ impl Prepared {
 ///
 /// # Errors
 /// One cannot be read or written.
-pub fn copy_guest(prepared: &Prepared, files: &[(PathBuf, String)]) -> Result<Vec<GuestFile>, InstallError> {
+pub(crate) fn copy_guest(prepared: &Prepared, files: &[(PathBuf, String)]) -> Result<Vec<GuestFile>, InstallError> {
     let folder = prepared.guest_folder()?;
     remove_leftovers(&folder);
     let copy = |(from, name): &(PathBuf, String)| {

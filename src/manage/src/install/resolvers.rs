@@ -13,7 +13,7 @@ const FILES: [&str; 4] = [
 
 /// The name servers that this host asks, without those on the host's loopback interface or only on its link.
 #[must_use]
-pub fn name_servers() -> Vec<IpAddr> {
+pub(crate) fn name_servers() -> Vec<IpAddr> {
     let read = |file| listed(&String::from_utf8_lossy(&std::fs::read(file).unwrap_or_default()));
     FILES
         .into_iter()

@@ -14,11 +14,11 @@ use toml::{Table, Value};
 use super::{STATE, guest_folder};
 
 /// The secret with a node's own key.
-pub const NODE_KEY: &str = "node.key";
+pub(crate) const NODE_KEY: &str = "node.key";
 
 /// A node of a new machine.
 #[derive(Debug, Clone)]
-pub struct NewNode {
+pub(crate) struct NewNode {
     /// Its name.
     pub name: String,
     /// Where the others reach it.
@@ -29,7 +29,7 @@ pub struct NewNode {
 
 /// A new machine, as its operator describes it.
 #[derive(Debug, Clone)]
-pub struct MachineSpec {
+pub(crate) struct MachineSpec {
     /// Its name.
     pub machine: String,
     /// Its nodes.
@@ -50,7 +50,7 @@ pub struct MachineSpec {
 
 /// More of a new machine's network than its [`MachineSpec`] says.
 #[derive(Debug, Clone)]
-pub struct NetworkSpec {
+pub(crate) struct NetworkSpec {
     /// The guest's private address. The gateway has the first one of its network.
     pub guest: Ipv4Network,
     /// External addresses of IPv6.
@@ -87,13 +87,14 @@ fn list<T: ToString>(items: impl IntoIterator<Item = T>) -> String {
 impl MachineSpec {
     /// The text of `cluster.toml`, and the guest's files: where they are now, and what they are called on every node.
     #[must_use]
-    pub fn cluster_toml(&self) -> (String, Vec<(PathBuf, String)>) {
+    #[cfg(test)]
+    pub(crate) fn cluster_toml(&self) -> (String, Vec<(PathBuf, String)>) {
         self.cluster_toml_with(&NetworkSpec::default())
     }
 
     /// The same with this `network`.
     #[must_use]
-    pub fn cluster_toml_with(&self, network: &NetworkSpec) -> (String, Vec<(PathBuf, String)>) {
+    pub(crate) fn cluster_toml_with(&self, network: &NetworkSpec) -> (String, Vec<(PathBuf, String)>) {
         let (guest, files) = moved_guest(&self.machine, &self.guest);
         let mut text = format!(
             "# Machine {}: the same file on every host.\nmachine = {}\nstore = {}\nkey_file = \"secrets/cluster.key\"\n",
@@ -198,12 +199,6 @@ pub(crate) fn moved_guest(machine: &str, guest: &Table) -> (Table, Vec<(PathBuf,
 #[must_use]
 pub fn interfaces(machine: &str) -> (String, String) {
     usual_taps(machine, 0).into()
-}
-
-/// The text of `node.toml`, for the node that `inviter` invited.
-#[must_use]
-pub fn node_toml(machine: &str, node: &str, inviter: &str) -> String {
-    node_toml_with(machine, node, inviter, &[])
 }
 
 /// The same for the networks of `cluster`, a text of cluster.toml: each further one gets a TAP, too.

@@ -32,7 +32,7 @@ struct NodeFile {
 }
 
 /// What `quorate check` advises while the store is closed, if a move was announced.
-pub fn if_interrupted(config: &Config) -> Option<String> {
+pub(crate) fn if_interrupted(config: &Config) -> Option<String> {
     let moves = Moves::of(config);
     let store = moves.store(&moves.next()?).ok()?;
     Some(format!(

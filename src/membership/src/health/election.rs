@@ -105,7 +105,7 @@ fn commit(hosts: &[HostHealth], count: usize) -> u64 {
 
 impl Election {
     /// `raft`: of this host, if it [`doubts`].
-    pub fn review(&mut self, me: HostId, raft: Option<Raft>, hosts: &[HostHealth], now: u64) {
+    pub(crate) fn review(&mut self, me: HostId, raft: Option<Raft>, hosts: &[HostHealth], now: u64) {
         let voters = voters(hosts);
         let is_wanted = |raft: &Raft| {
             let agrees = |leader: u64| leader == raft.leader || leader == 0 || raft.leader == 0;
@@ -128,7 +128,7 @@ impl Election {
     }
 
     /// Whether it is this host's turn, which then counts as taken.
-    pub fn take_turn(&mut self, now: u64) -> bool {
+    pub(super) fn take_turn(&mut self, now: u64) -> bool {
         let is_due = self.due.take_if(|due| *due <= now).is_some();
         if is_due {
             (self.since, self.round) = (Some(now + self.length), self.round + 1);

@@ -38,7 +38,7 @@ pub(super) struct Judge<'a> {
 }
 
 impl<'a> Judge<'a> {
-    pub fn symptoms(&self, of: &Vitals) -> Vec<Symptom> {
+    pub(crate) fn symptoms(&self, of: &Vitals) -> Vec<Symptom> {
         let (late, large) = (
             self.processor(of),
             self.links(of, |own, usual| own.drops_large && !usual.drops_large),

@@ -21,12 +21,11 @@ mod writes;
 use serde::{Deserialize, Serialize};
 
 pub use ailment::{Ailment, Part};
-pub use disk::DiskGauge;
 pub use election::{Raft, elected, slack};
 pub use judge::judge_alone;
 pub use monitor::{MEMBERS_EVERY, Monitor, NODES_EVERY};
 pub use peer::Datagram;
-pub use vitals::{Disk, HostId, Link, Losses, NodeVitals, Vitals, host_id};
+pub use vitals::{Disk, HostId, Link, NodeVitals, Vitals, host_id};
 pub use writes::Rate;
 
 const MS: u64 = 1000;

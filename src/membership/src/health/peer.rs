@@ -66,7 +66,7 @@ pub(super) struct Peer {
 
 impl Peer {
     /// Returns false for a datagram that is out of date. `limit`: see [`Peer::is_silent`].
-    pub fn receive(&mut self, datagram: Datagram, now: u64, limit: u64) -> bool {
+    pub(super) fn receive(&mut self, datagram: Datagram, now: u64, limit: u64) -> bool {
         match &self.last {
             Some((last, _)) if last.process == datagram.process => {
                 match datagram.counts[0].saturating_sub(last.counts[0]) {
@@ -105,7 +105,7 @@ impl Peer {
         true
     }
 
-    pub fn note_vitals(&mut self, vitals: Vitals, now: u64) {
+    pub(crate) fn note_vitals(&mut self, vitals: Vitals, now: u64) {
         (self.voter, self.vitals) = (vitals.voter.or(self.voter), Some((vitals, now)));
     }
 
@@ -117,7 +117,7 @@ impl Peer {
     }
 
     /// This host's tick has come so `late`.
-    pub fn tick(&mut self, now: u64, late: u64) {
+    pub(super) fn tick(&mut self, now: u64, late: u64) {
         for at in self.vitals.iter_mut().map(|it| &mut it.1).chain([&mut self.heard_at]) {
             *at = now.min(*at + late);
         }
@@ -127,21 +127,21 @@ impl Peer {
     }
 
     /// When it counts as silent, if an even sender does so after `limit`.
-    pub fn silent_at(&self, limit: u64) -> u64 {
+    pub(crate) fn silent_at(&self, limit: u64) -> u64 {
         self.heard_at + limit.max(2 * self.held_up.0)
     }
 
-    pub fn is_silent(&self, now: u64, limit: u64) -> bool {
+    pub(super) fn is_silent(&self, now: u64, limit: u64) -> bool {
         self.last.is_none() || now >= self.silent_at(limit)
     }
 
     /// `None`: they are out of date.
-    pub fn vitals(&self, now: u64, limit: u64) -> Option<&Vitals> {
+    pub(super) fn vitals(&self, now: u64, limit: u64) -> Option<&Vitals> {
         let (vitals, at) = self.vitals.as_ref()?;
         (!self.is_silent(now, limit) || now < at + limit).then_some(vitals)
     }
 
-    pub fn link(&self, now: u64, limit: u64) -> Option<Link> {
+    pub(super) fn link(&self, now: u64, limit: u64) -> Option<Link> {
         let ((last, _), is_silent) = (self.last.as_ref()?, self.is_silent(now, limit));
         Some(Link {
             is_silent,

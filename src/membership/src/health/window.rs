@@ -15,7 +15,7 @@ const SAMPLES_MIN: usize = 8;
 pub(super) struct Window(VecDeque<(u64, u32)>);
 
 impl Window {
-    pub fn add(&mut self, now: u64, value: u64) {
+    pub(super) fn add(&mut self, now: u64, value: u64) {
         if self.0.len() == SAMPLES_MAX {
             self.0.pop_front();
         }
@@ -30,11 +30,11 @@ impl Window {
             .map(|it| it.1)
     }
 
-    pub fn most(&self, now: u64) -> u32 {
+    pub(super) fn most(&self, now: u64) -> u32 {
         self.within(SHORT, now).max().unwrap_or(0)
     }
 
-    pub fn upper_quartile(&self, now: u64) -> u32 {
+    pub(crate) fn upper_quartile(&self, now: u64) -> u32 {
         let mut values = Vec::from_iter(self.within(SHORT, now));
         match values.len() {
             ..SAMPLES_MIN => 0,
@@ -42,7 +42,7 @@ impl Window {
         }
     }
 
-    pub fn losses(&self, now: u64) -> Losses {
+    pub(super) fn losses(&self, now: u64) -> Losses {
         let sum = |span| u16::try_from(self.within(span, now).map(u64::from).sum::<u64>()).unwrap_or(u16::MAX);
         Losses {
             short: sum(SHORT),

@@ -3,6 +3,7 @@
 //! `QUORATE_STORE_SEEDS` says how many runs there are, and `QUORATE_SEED` names the only one.
 
 #![allow(clippy::unwrap_used)] // also in the helpers of tests: a broken assumption is a failed test
+#![allow(unreachable_pub)] // a test program has no interface
 
 mod commands;
 #[allow(clippy::disallowed_types, clippy::disallowed_methods)] // it runs real processes

@@ -255,7 +255,7 @@ impl Client {
     ///
     /// # Errors
     /// See [`Client::status`].
-    pub fn speaking(self) -> Result<Stream, AdminError> {
+    pub(crate) fn speaking(self) -> Result<Stream, AdminError> {
         self.stream(&Request::Speaking {})
     }
 

@@ -71,7 +71,7 @@ impl Feed {
 
     /// Whether making a piece is worth the trouble.
     #[must_use]
-    pub fn has_listeners(&self) -> bool {
+    pub(crate) fn has_listeners(&self) -> bool {
         self.pieces.receiver_count() > 0
     }
 

@@ -31,20 +31,26 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-pub use client::{Client, Input, Stream};
-pub use feed::{Feed, Listener, Received};
+pub(crate) use client::Stream;
+pub use client::{Client, Input};
+pub(crate) use feed::Received;
+pub use feed::{Feed, Listener};
 pub use memory::{HostStatus, MemoryStatus};
-pub use network::{Direction, FLOWS_PAGE, FlowStatus, Speaking};
-pub use nodes::{CheckpointStatus, CheckpointsStatus, DatabaseStatus, DigestVerdict, EvictedNode, NodeStatus};
+pub(crate) use network::{Direction, Speaking};
+pub use network::{FLOWS_PAGE, FlowStatus};
+pub(crate) use nodes::CheckpointsStatus;
+pub use nodes::{CheckpointStatus, DatabaseStatus, DigestVerdict, EvictedNode, NodeStatus};
+pub(crate) use protocol::MoveChecks;
 pub use protocol::{
-    Authority, DigestAt, DiskStatus, EdgeStatus, MoveChecks, NodeRole, PeerStatus, Readmitted, Reply, Service,
-    SnapshotStatus, StoppedMachine, WebSite, unword, word,
+    Authority, DigestAt, NodeRole, PeerStatus, Readmitted, Reply, Service, StoppedMachine, WebSite, unword, word,
 };
+pub use protocol::{DiskStatus, EdgeStatus, SnapshotStatus};
 pub use quorate_membership::report::NodeState;
 pub use request::Request;
 pub use server::AdminServer;
 pub use settings::SettingsStatus;
-pub use status::{PERCENTILE_SAMPLES, Status};
+pub(crate) use status::PERCENTILE_SAMPLES;
+pub use status::Status;
 pub use upgrade::{Process, ProposalStatus, TriedStatus, UpgradeStatus};
 
 use quorate_protocol::log::moving::MoveNotice;

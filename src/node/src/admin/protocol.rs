@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::peers::Traffic;
 
 /// This node and those that it has a link to, each with the reason why it cannot use a new store yet.
-pub type MoveChecks = BTreeMap<String, Option<String>>;
+pub(crate) type MoveChecks = BTreeMap<String, Option<String>>;
 
 /// The answer's line.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -17,7 +17,7 @@ use crate::load::HostCondition;
 use crate::peers::PeerCounters;
 
 /// The percentiles of a status cover this many of the last round trips: a few seconds of a busy log.
-pub const PERCENTILE_SAMPLES: usize = 4096;
+pub(crate) const PERCENTILE_SAMPLES: usize = 4096;
 
 /// How a node is.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]

@@ -7,8 +7,7 @@
 mod server;
 mod status;
 
-pub use server::serve;
-pub use status::kibibytes;
+pub(crate) use server::serve;
 
 use prometheus_client::encoding::text;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
@@ -22,7 +21,7 @@ const BUCKETS: (f64, f64, u16) = (0.0001, 2.0, 16);
 
 /// How long things take, as distributions. Clones count together.
 #[derive(Debug, Clone)]
-pub struct Durations {
+pub(crate) struct Durations {
     /// An append to the log, from request to answer.
     pub append: Histogram,
     /// The machine's work for one entry.
@@ -44,7 +43,7 @@ impl Default for Durations {
 }
 
 /// Adds a duration in nanoseconds.
-pub fn observe(histogram: &Histogram, ns: u64) {
+pub(crate) fn observe(histogram: &Histogram, ns: u64) {
     histogram.observe(ns as f64 / 1e9);
 }
 

@@ -35,7 +35,7 @@ const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=
 const PLAIN: &str = "text/plain; charset=utf-8";
 
 /// Answers until `until` is ready.
-pub async fn serve<B: AdminBackend>(
+pub(crate) async fn serve<B: AdminBackend>(
     listener: TcpListener,
     backend: Arc<B>,
     durations: Durations,

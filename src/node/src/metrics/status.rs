@@ -374,11 +374,6 @@ impl Collected {
     }
 }
 
-/// The line `key` of a file of proc(5) that has sizes in "kB".
-pub fn kibibytes(file: &str, key: &str) -> Option<u64> {
-    quorate_host::child::size_kib(&std::fs::read_to_string(file).ok()?, key)
-}
-
 fn seconds(ms: u64) -> f64 {
     ms as f64 / 1000.0
 }

@@ -18,7 +18,7 @@ const CERTAIN_AFTER_NS: u64 = 3_000_000_000;
 
 /// What the guest does at the end of an entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Sign {
+pub(super) enum Sign {
     /// It is idle or off, or runs a program.
     Life,
     /// It executes its kernel.
@@ -29,7 +29,7 @@ pub enum Sign {
 
 /// The console's last crash.
 #[derive(Debug, Default)]
-pub struct CrashWatch {
+pub(super) struct CrashWatch {
     line: Vec<u8>,
     /// The first line, which names the cause, and when it came.
     words: Option<(String, u64)>,
@@ -38,7 +38,7 @@ pub struct CrashWatch {
 
 impl CrashWatch {
     /// The guest has written these `bytes` in an entry that ends at `now`. Returns the kernel's words when a crash becomes certain.
-    pub fn take_in(&mut self, bytes: &[u8], now: u64, sign: Sign) -> Option<String> {
+    pub(super) fn take_in(&mut self, bytes: &[u8], now: u64, sign: Sign) -> Option<String> {
         for byte in bytes {
             if *byte != b'\n' && self.line.len() < LINE_BYTES_MAX {
                 self.line.push(*byte);
@@ -60,7 +60,7 @@ impl CrashWatch {
 
     /// The kernel's last message, without control characters, if it crashed and the guest was not restarted since.
     #[must_use]
-    pub fn crash(&self) -> Option<&str> {
+    pub(super) fn crash(&self) -> Option<&str> {
         self.words.as_ref().filter(|_| self.is_certain).map(|it| &*it.0)
     }
 }

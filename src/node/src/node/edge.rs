@@ -21,8 +21,8 @@ use netbridge::waiting::{Turn, Waiting};
 use netbridge::{Port, Tap, TapError};
 use tokio::io::unix::AsyncFd;
 
-pub use super::uplinks::Uplinks;
-pub use super::wire::Wire;
+pub(crate) use super::uplinks::Uplinks;
+pub(crate) use super::wire::Wire;
 use quorate_host::clock;
 use quorate_protocol::log::NodeId;
 use quorate_protocol::reach::Stamp;
@@ -50,7 +50,7 @@ impl AsRawFd for Descriptor {
 
 /// A packet or frame for the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Received {
+pub(crate) struct Received {
     /// The bytes.
     pub bytes: Vec<u8>,
     /// See [`Payload::Frame`](quorate_protocol::log::Payload::Frame).
@@ -58,7 +58,7 @@ pub struct Received {
 }
 
 /// The main loop's half.
-pub struct Edge {
+pub(crate) struct Edge {
     wire: Arc<Wire>,
     descriptor: AsyncFd<Descriptor>,
     admission: Admission,
@@ -87,7 +87,7 @@ impl Edge {
     ///
     /// # Errors
     /// The runtime cannot watch the descriptor, or links cannot be looked at.
-    pub fn new(
+    pub(crate) fn new(
         tap: Tap,
         ingress: Ingress,
         transparent: bool,
@@ -138,13 +138,13 @@ impl Edge {
     }
 
     /// The guest's TAP, and the announcing one if there is one.
-    pub fn taps(&self) -> impl Iterator<Item = &Tap> {
+    pub(crate) fn taps(&self) -> impl Iterator<Item = &Tap> {
         std::iter::once(&self.wire.tap).chain(&self.announcing)
     }
 
     /// The half for the executor.
     #[must_use]
-    pub fn wire(&self) -> Arc<Wire> {
+    pub(crate) fn wire(&self) -> Arc<Wire> {
         Arc::clone(&self.wire)
     }
 
@@ -152,7 +152,7 @@ impl Edge {
     ///
     /// # Errors
     /// The runtime is going away.
-    pub fn poll_readable(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+    pub(crate) fn poll_readable(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         if self.waiting.next().is_some() || !self.wire.refusals().is_empty() {
             return Poll::Ready(Ok(()));
         }
@@ -164,7 +164,7 @@ impl Edge {
     /// answered on the way. Returns `None` if the TAP has no more frames at the moment, or if `frames_left` frames were taken, even if none
     /// of them was offered: a flood must not delay the main loop. `queue_left_permille`: how much room is left for offered
     /// frames.
-    pub fn receive(&mut self, now: u64, queue_left_permille: u32, frames_left: &mut usize) -> Option<Received> {
+    pub(crate) fn receive(&mut self, now: u64, queue_left_permille: u32, frames_left: &mut usize) -> Option<Received> {
         self.wire.ingress().set_queue_left(queue_left_permille);
         loop {
             *frames_left = frames_left.checked_sub(1)?;
@@ -233,7 +233,7 @@ impl Edge {
     }
 
     /// What may come in changed.
-    pub fn set_view(&mut self, view: nat::View) {
+    pub(crate) fn set_view(&mut self, view: nat::View) {
         let before = self.admission.follow(view, clock::mono_ns());
         if let (Some(before), Some(view), false) = (before, &self.admission.view, self.waiting.is_empty()) {
             view.changes_since(&before).for_each(|part| self.waiting.wake(part));
@@ -241,12 +241,12 @@ impl Edge {
     }
 
     /// The view knows every question that a frame which came before `horizon` could answer.
-    pub fn expire(&mut self, horizon: u64) {
+    pub(crate) fn expire(&mut self, horizon: u64) {
         self.waiting.expire(horizon);
     }
 
     /// Whether this node is the speaker, and whether its host has a responder for floating addresses.
-    pub fn set_speaker(&mut self, is_speaker: bool, floats: bool) {
+    pub(crate) fn set_speaker(&mut self, is_speaker: bool, floats: bool) {
         self.floats = floats;
         if std::mem::replace(&mut self.is_speaker, is_speaker) != is_speaker {
             self.wire.ingress().segment().defers = !is_speaker;
@@ -255,42 +255,37 @@ impl Edge {
 
     /// Whether clients find this node by ARP, not by a route. They send here until the next speaker has announced itself.
     #[must_use]
-    pub fn is_on_segment(&self) -> bool {
+    pub(crate) fn is_on_segment(&self) -> bool {
         self.transparent || self.floats || self.wire.ingress().segment().is_shared
     }
 
     /// The addresses that the guest has used in its IPv6 prefix.
     #[must_use]
-    pub fn in_use(&self) -> Vec<Ipv6Addr> {
+    pub(crate) fn in_use(&self) -> Vec<Ipv6Addr> {
         self.wire.ingress().segment().in_use().collect()
     }
 
     /// Whether only those are served whom the guest knows already (not in mode `l2`: there nobody knows who that is). Returns
     /// whether this is new.
-    pub fn close_to_unknown_sources(&mut self, close: bool) -> bool {
+    pub(crate) fn close_to_unknown_sources(&mut self, close: bool) -> bool {
         std::mem::replace(&mut self.admission.is_closed_to_unknown_sources, close) != close
-    }
-
-    /// The former name of [`Self::close_to_unknown_sources`].
-    pub fn close_to_strangers(&mut self, close: bool) -> bool {
-        self.close_to_unknown_sources(close)
     }
 
     /// The TAP whose carrier the routing daemon watches.
     #[must_use]
-    pub fn announcing(&self) -> &Tap {
+    pub(crate) fn announcing(&self) -> &Tap {
         self.announcing.as_ref().unwrap_or(&self.wire.tap)
     }
 
     /// Whether the devices still exist. If somebody removed one, the node must be able to open its successor.
     #[must_use]
-    pub fn is_there(&self) -> bool {
+    pub(crate) fn is_there(&self) -> bool {
         self.wire.tap.is_there() && self.announcing().is_there()
     }
 
     /// Whether the route can go before the carrier of the guest's TAP does.
     #[must_use]
-    pub fn announces_apart(&self) -> bool {
+    pub(crate) fn announces_apart(&self) -> bool {
         self.announcing.is_some()
     }
 
@@ -299,7 +294,7 @@ impl Edge {
     ///
     /// # Errors
     /// The kernel refuses.
-    pub fn set_carrier(&self, up: bool, announce: bool) -> Result<(), TapError> {
+    pub(crate) fn set_carrier(&self, up: bool, announce: bool) -> Result<(), TapError> {
         let Some(announcing) = &self.announcing else {
             // On a segment there is no route to withdraw.
             return self.set_own_carrier(up && (announce || self.is_on_segment()));
@@ -330,7 +325,7 @@ impl Edge {
 
     /// Whether as many uplinks have a carrier as are needed.
     #[must_use]
-    pub fn links_up(&self) -> bool {
+    pub(crate) fn links_up(&self) -> bool {
         self.links.is_up.load(Ordering::Relaxed)
     }
 
@@ -347,7 +342,7 @@ impl Edge {
 
     /// Frames seen, offered, answered and dropped, with the reasons that occurred.
     #[must_use]
-    pub fn counters(&self) -> netbridge::counters::Counters {
+    pub(crate) fn counters(&self) -> netbridge::counters::Counters {
         self.wire.ingress().counters().clone()
     }
 }

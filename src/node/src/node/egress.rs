@@ -189,7 +189,7 @@ impl<W: Outlet> Egress<W> {
     }
 
     /// The guest has sent in these VLANs with network card `nic`, before this was there.
-    pub fn speaks_in(&mut self, nic: u8, vlans: &BTreeSet<u16>) {
+    pub(crate) fn speaks_in(&mut self, nic: u8, vlans: &BTreeSet<u16>) {
         if let Some(way) = self.ways.get_mut(usize::from(nic)) {
             way.vlans.extend(vlans);
         }

@@ -275,7 +275,7 @@ impl Executor {
     }
 
     /// Somebody may wait for the executor's current work.
-    pub fn hurry(&mut self) {
+    pub(crate) fn hurry(&mut self) {
         self.priority.hurry(mono_ns());
     }
 }

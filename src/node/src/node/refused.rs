@@ -24,11 +24,11 @@ const LOOK_EVERY: Duration = Duration::from_secs(10);
 
 /// Addresses of hosts: what was looked up, and what other nodes say of theirs.
 #[derive(Debug, Default)]
-pub struct Known([Mutex<BTreeSet<IpAddr>>; 2]);
+pub(crate) struct Known([Mutex<BTreeSet<IpAddr>>; 2]);
 
 impl Known {
     /// The other nodes say that their hosts have these addresses.
-    pub fn hear(&self, addresses: Vec<IpAddr>) {
+    pub(crate) fn hear(&self, addresses: Vec<IpAddr>) {
         *self.part(1) = addresses.into_iter().collect();
     }
 
@@ -43,7 +43,7 @@ impl Known {
 
 /// What the settings say of the hosts.
 #[derive(Debug, Clone, Default)]
-pub struct Hosts {
+pub(super) struct Hosts {
     /// The other nodes.
     pub nodes: Vec<IpAddr>,
     /// Names or addresses of the database's hosts.
@@ -52,7 +52,7 @@ pub struct Hosts {
 
 /// The addresses of one network card.
 #[derive(Debug)]
-pub struct Refused {
+pub(crate) struct Refused {
     refuse: Vec<IpNetwork>,
     reach: Vec<IpNetwork>,
     name_servers: Vec<IpAddr>,
@@ -62,7 +62,7 @@ pub struct Refused {
 impl Refused {
     /// `refuse`: further networks; `reach`: exceptions from all. `hosts`: what [`watch`] finds.
     #[must_use]
-    pub fn new(refuse: Vec<IpNetwork>, reach: Vec<IpNetwork>, hosts: Arc<Known>) -> Refused {
+    pub(crate) fn new(refuse: Vec<IpNetwork>, reach: Vec<IpNetwork>, hosts: Arc<Known>) -> Refused {
         Refused {
             refuse,
             reach,
@@ -73,13 +73,13 @@ impl Refused {
 
     /// The same, but the guest may ask these name servers, wherever they run: it was told to.
     #[must_use]
-    pub fn but_for(self, name_servers: Vec<IpAddr>) -> Refused {
+    pub(crate) fn but_for(self, name_servers: Vec<IpAddr>) -> Refused {
         Refused { name_servers, ..self }
     }
 
     /// Whether the guest may not begin to talk to where this IP packet goes.
     #[must_use]
-    pub fn refuses(&self, packet: &[u8]) -> bool {
+    pub(crate) fn refuses(&self, packet: &[u8]) -> bool {
         let Ok((datagram, _)) = Datagram::read(packet, nat::Revision::Second) else {
             return false; // nothing leaves that is none
         };
@@ -102,7 +102,7 @@ impl Refused {
 ///
 /// # Errors
 /// The host cannot make a thread.
-pub fn watch(hosts: Hosts) -> io::Result<Arc<Known>> {
+pub(super) fn watch(hosts: Hosts) -> io::Result<Arc<Known>> {
     let known = Arc::new(Known::default());
     known.part(0).extend(local().chain(hosts.nodes.iter().copied()));
     let told = Arc::downgrade(&known);
@@ -151,7 +151,7 @@ fn local() -> impl Iterator<Item = IpAddr> {
 }
 
 /// What other nodes have to know of this host's addresses; those of a link mean another host to them.
-pub fn told() -> impl Iterator<Item = IpAddr> {
+pub(super) fn told() -> impl Iterator<Item = IpAddr> {
     local().filter(|address| match address {
         IpAddr::V4(address) => !address.is_loopback() && !address.is_link_local(),
         IpAddr::V6(address) => !address.is_loopback() && !address.is_unicast_link_local(),

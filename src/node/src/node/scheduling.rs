@@ -135,7 +135,7 @@ impl ExecutorPriority {
     }
 
     /// Somebody may wait for it: it does not yield for a while.
-    pub fn hurry(&mut self, now: u64) {
+    pub(crate) fn hurry(&mut self, now: u64) {
         self.hurried_at = Some(now);
         self.set(false);
     }

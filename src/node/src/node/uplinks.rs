@@ -29,7 +29,7 @@ pub(super) struct LinkState {
 
 /// The interfaces through which the world is reached.
 #[derive(Debug, Clone, Default)]
-pub struct Uplinks {
+pub(crate) struct Uplinks {
     /// Their names.
     pub names: Vec<String>,
     /// How many of them must have a carrier.

@@ -36,7 +36,7 @@ const SAY_EVERY: Duration = Duration::from_secs(1);
 
 /// How storing a snapshot goes, or ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Uploaded {
+pub(crate) enum Uploaded {
     /// It is in the database, whole.
     Whole {
         /// At this entry.
@@ -58,7 +58,7 @@ pub enum Uploaded {
 
 /// Where checkpoints go.
 #[derive(Debug, Clone)]
-pub struct Target {
+pub(crate) struct Target {
     /// The database.
     pub url: String,
     /// The machine's name there.
@@ -164,7 +164,7 @@ impl Shared {
 }
 
 /// The thread's handle.
-pub struct Uploader {
+pub(crate) struct Uploader {
     jobs: mpsc::Sender<Job>,
     shared: Arc<Shared>,
     /// Dropped: the thread ends at once.
@@ -173,14 +173,6 @@ pub struct Uploader {
 }
 
 impl Uploader {
-    /// Start the thread. `report` is called on it.
-    ///
-    /// # Errors
-    /// The host cannot make a thread.
-    pub fn start(target: Target, report: impl Fn(Uploaded) + Send + 'static) -> std::io::Result<Uploader> {
-        Uploader::start_as((target, None), false, report)
-    }
-
     pub(super) fn start_as(
         (target, holders): (Target, Option<Holders>),
         is_on_nodes: bool,
@@ -214,26 +206,26 @@ impl Uploader {
 
     /// Gives up what is being stored, without waiting for the thread: dropping does that.
     #[must_use]
-    pub fn give_up(mut self) -> Uploader {
+    pub(crate) fn give_up(mut self) -> Uploader {
         self.stop = None;
         self
     }
 
     /// Store `draft`. False: it takes the place of an earlier one that has not been begun.
-    pub fn store(&self, draft: impl Into<Arc<Draft>>) -> bool {
+    pub(crate) fn store(&self, draft: impl Into<Arc<Draft>>) -> bool {
         let earlier = self.shared.next().replace(draft.into());
         self.try_send(Job::Store); // if the queue is full, the thread looks after its next job
         earlier.is_none()
     }
 
     /// No guest runs any more that the pauses would be for.
-    pub fn hurry(&self) {
+    pub(crate) fn hurry(&self) {
         self.shared.hurries.store(true, Ordering::Relaxed);
     }
 
     /// According to the log, more than half of the nodes agree with the checkpoint at `index`. If the thread is busy, this
     /// is recorded later, when the next checkpoint begins. `evicted`: see [`Retention::oldest`].
-    pub fn agree(&self, index: Index, evicted: Vec<Index>) {
+    pub(crate) fn agree(&self, index: Index, evicted: Vec<Index>) {
         self.try_send(Job::Agree(index, evicted));
     }
 

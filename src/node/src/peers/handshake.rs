@@ -39,7 +39,7 @@ const NOISE_BYTES_MAX: usize = 49;
 /// A Hello is a dozen short names, 100 bytes, and the host's addresses.
 const HELLO_BYTES_MAX: usize = 2048;
 /// Most addresses of a host that it names.
-pub const ADDRESSES_MAX: usize = 64;
+pub(crate) const ADDRESSES_MAX: usize = 64;
 
 /// What a dialer wants.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

@@ -45,9 +45,9 @@ use tokio::sync::mpsc;
 use connect::Shared;
 use wire::Frame;
 
-pub use counters::{PeerCounters, Traffic};
-pub use quorate_guest::settings::{ClusterKey, PeersConfig};
-pub use wire::WireError;
+pub use counters::PeerCounters;
+pub(crate) use counters::Traffic;
+pub(crate) use quorate_guest::settings::{ClusterKey, PeersConfig};
 
 /// Events that may wait for the node's loop; the links stop reading while it is full, so a slow node slows its peers'
 /// queues and not its own memory.

@@ -51,7 +51,7 @@ pub(super) enum Received {
 
 /// Why bytes from (or for) a peer are not a message. From an authenticated peer this is a bug or another version.
 #[derive(Debug, thiserror::Error)]
-pub enum WireError {
+pub(crate) enum WireError {
     /// A record that was not made with this link's keys, or is not the next one.
     #[error("record {record} failed authentication")]
     Forged {

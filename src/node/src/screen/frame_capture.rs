@@ -26,7 +26,7 @@ const REST_FACTOR: u32 = 4;
 
 /// Takes pictures for the viewers of [`Seats`].
 #[derive(Debug)]
-pub struct FrameCapture {
+pub(crate) struct FrameCapture {
     seats: Seats,
     views: Vec<View>,
 }
@@ -97,7 +97,7 @@ impl View {
 impl FrameCapture {
     /// A camera for all `seats`.
     #[must_use]
-    pub fn new(seats: Seats) -> FrameCapture {
+    pub(crate) fn new(seats: Seats) -> FrameCapture {
         let now = Instant::now();
         let view = View {
             glances_left: GLANCES,
@@ -116,7 +116,7 @@ impl FrameCapture {
     }
 
     /// The guest ran an entry, with input for the seats `used`.
-    pub fn ran(&mut self, used: impl Iterator<Item = u8>) {
+    pub(crate) fn ran(&mut self, used: impl Iterator<Item = u8>) {
         self.views.iter_mut().for_each(|view| view.glances_left = GLANCES);
         for seat in used {
             if let Some(view) = self.views.get_mut(usize::from(seat)) {
@@ -126,7 +126,7 @@ impl FrameCapture {
     }
 
     /// Takes the pictures that are due. Returns when to call it again if the guest does not run before.
-    pub fn look(&mut self, machine: &Machine) -> Option<Instant> {
+    pub(crate) fn look(&mut self, machine: &Machine) -> Option<Instant> {
         (0..self.seats.count())
             .filter_map(|seat| self.look_at(machine, seat))
             .min()

@@ -23,10 +23,10 @@ mod session;
 #[cfg(test)]
 mod test;
 
-pub use frame_capture::FrameCapture;
+pub(crate) use frame_capture::FrameCapture;
 pub use png::png;
 pub use relay::relay;
-pub use seats::Seats;
+pub(crate) use seats::Seats;
 pub use security::Tls;
 pub use server::{LocalSocket, Server, sender, socket_path};
 pub use session::{Access, serve};

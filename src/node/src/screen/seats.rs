@@ -49,18 +49,18 @@ impl Seats {
 
     /// Whether only signed input counts, so that viewers can only watch.
     #[must_use]
-    pub fn are_locked(&self) -> bool {
+    pub(crate) fn are_locked(&self) -> bool {
         self.0.locked.load(Ordering::Relaxed)
     }
 
     /// See [`Seats::are_locked`].
-    pub fn set_locked(&self, locked: bool) {
+    pub(crate) fn set_locked(&self, locked: bool) {
         self.0.locked.store(locked, Ordering::Relaxed);
     }
 
     /// Whether any of them has a viewer.
     #[must_use]
-    pub fn are_watched(&self) -> bool {
+    pub(crate) fn are_watched(&self) -> bool {
         self.0.pictures.iter().any(|pictures| !pictures.is_closed())
     }
 
@@ -77,7 +77,7 @@ impl Seats {
     }
 
     /// Waits for a new viewer, which needs a picture even if the log stands still. Cancel safe.
-    pub async fn arrival(&self) {
+    pub(crate) async fn arrival(&self) {
         self.0.arrived.notified().await;
     }
 

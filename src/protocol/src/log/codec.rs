@@ -43,7 +43,7 @@ pub const INPUTS_MAX: usize = 65_536;
 pub const INPUT_BYTES_MAX: usize = 18 + 40 + 65_535;
 
 /// Most nodes a membership input names: far beyond any cluster, and small enough to check cheaply.
-pub const READY_MAX: usize = 1024;
+pub(crate) const READY_MAX: usize = 1024;
 
 const MAGIC: [u8; 4] = *b"QLOG";
 const VERSION: u16 = 11;
@@ -186,7 +186,7 @@ impl Entry {
 
     /// This first entry, naming the `version` that executes the log.
     #[must_use]
-    pub fn naming(self, version: Version) -> Entry {
+    pub(crate) fn naming(self, version: Version) -> Entry {
         let may_differ = false;
         self.saying(Step::Switch { version, may_differ })
     }
@@ -381,7 +381,7 @@ impl Entry {
     }
 
     /// Where the bytes of each frame are in the encoded entry, ascending.
-    pub fn frame_places(&self) -> impl Iterator<Item = (InputId, std::ops::Range<usize>)> {
+    pub(crate) fn frame_places(&self) -> impl Iterator<Item = (InputId, std::ops::Range<usize>)> {
         fn bytes_of(value: &impl Serialize) -> usize {
             postcard::serialize_with_flavor(value, postcard::ser_flavors::Size::default()).expect("it only counts")
         }

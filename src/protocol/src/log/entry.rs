@@ -172,7 +172,7 @@ pub struct Grant {
 
 impl Grant {
     /// Most instructions of one entry: a hundred times what a sequencer grants, and a fast host needs seconds for them.
-    pub const TICKS_MAX: u64 = 1 << 32;
+    pub(crate) const TICKS_MAX: u64 = 1 << 32;
     /// Most agreed time that one entry lets pass, in nanoseconds: ten times what a sequencer grants.
     pub const PASSES_NS_MAX: u64 = 10_000_000_000;
 }

@@ -18,7 +18,7 @@
 //! ```
 
 mod act;
-pub mod codec;
+pub(crate) mod codec;
 mod contract;
 pub mod entry;
 mod memory;
@@ -42,8 +42,9 @@ pub use order::{Act, Anchor, Button, Operator, Order, Size};
 pub use pass::Pass;
 pub use seat::{SeatEvent, SeatInput};
 pub use settings::Proposal;
-pub use signing::{Keys, Offer, OfferSignature, Signature, SignatureError, Signatures};
-pub use snapshot::{NotASnapshotName, SNAPSHOT_NAME_BYTES_MAX, SnapshotCommand, SnapshotName, SnapshotVerb};
+pub(crate) use signing::Signatures;
+pub use signing::{Keys, Offer, OfferSignature, Signature, SignatureError};
+pub use snapshot::{SnapshotCommand, SnapshotName, SnapshotVerb};
 pub use upgrade::{EncodedDeviceConfig, Finding, Step, Version};
 
 use serde::{Deserialize, Serialize};

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::{EncodedDeviceConfig, Index, NodeId};
 
 /// Most bytes of a [`Proposal`] in an entry: it fits into the smallest entry that settings allow.
-pub const PROPOSAL_BYTES_MAX: usize = 60 << 10;
+pub(crate) const PROPOSAL_BYTES_MAX: usize = 60 << 10;
 /// A cluster has at most so many nodes in its life: the number of a removed node is never given again.
 pub const PLACES_MAX: u16 = 256;
 

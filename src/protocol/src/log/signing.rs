@@ -255,7 +255,7 @@ impl PublicKeys {
     ///
     /// # Errors
     /// It did not, or they are not.
-    pub fn check_offer(
+    pub(crate) fn check_offer(
         &self,
         log: &[u8; 32],
         origin: NodeId,
@@ -377,14 +377,14 @@ impl Keys {
     ///
     /// # Errors
     /// The signature is missing or wrong, or the inputs are another node's.
-    pub fn check_offer(&self, origin: NodeId, offer: &Offer) -> Result<(), SignatureError> {
+    pub(crate) fn check_offer(&self, origin: NodeId, offer: &Offer) -> Result<(), SignatureError> {
         let signature = offer.signature.as_ref().ok_or(SignatureError::Missing)?;
         self.0.public.check_offer(&self.0.log, origin, &offer.inputs, signature)
     }
 
     /// Signs a message that another node passes on; see [`Relayed`].
     #[must_use]
-    pub fn sign_relayed(&self, relayed: &Relayed<'_>) -> Signature {
+    pub(crate) fn sign_relayed(&self, relayed: &Relayed<'_>) -> Signature {
         self.sign(&relayed.message(&self.0.log))
     }
 
@@ -392,7 +392,11 @@ impl Keys {
     ///
     /// # Errors
     /// The signature is missing or wrong.
-    pub fn check_relayed(&self, relayed: &Relayed<'_>, signature: Option<&Signature>) -> Result<(), SignatureError> {
+    pub(crate) fn check_relayed(
+        &self,
+        relayed: &Relayed<'_>,
+        signature: Option<&Signature>,
+    ) -> Result<(), SignatureError> {
         let signature = signature.ok_or(SignatureError::Missing)?;
         let message = relayed.message(&self.0.log);
         self.0.public.verify(relayed.from, &message, signature)

@@ -6,7 +6,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 /// Most bytes of a snapshot's name.
-pub const SNAPSHOT_NAME_BYTES_MAX: usize = 64;
+pub(crate) const SNAPSHOT_NAME_BYTES_MAX: usize = 64;
 
 /// The name of a snapshot. An entry with another text in its place cannot be decoded.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

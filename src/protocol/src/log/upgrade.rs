@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::{Index, Proposal};
 
 /// Most bytes of a version's name.
-pub const VERSION_BYTES_MAX: usize = 48;
+pub(crate) const VERSION_BYTES_MAX: usize = 48;
 /// Most bytes of a [`Step`] or a [`Finding`] in an entry, without an outline.
 pub(super) const UPGRADE_BYTES_MAX: usize = VERSION_BYTES_MAX + 4;
 

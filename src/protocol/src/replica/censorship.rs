@@ -80,13 +80,13 @@ pub(super) struct Censorship {
 impl Censorship {
     /// Since when most nodes suspect the present sequencer.
     #[must_use]
-    pub fn voted_out_at(&self) -> Option<Mono> {
+    pub(crate) fn voted_out_at(&self) -> Option<Mono> {
         self.voted_out_at
     }
 
     /// Whether `node` was voted out lately.
     #[must_use]
-    pub fn distrusts(&self, node: NodeId, now_mono: Mono) -> bool {
+    pub(crate) fn distrusts(&self, node: NodeId, now_mono: Mono) -> bool {
         let is_recent = |at: &Mono| now_mono.since(*at) < DISTRUSTED_NS;
         self.distrusted.get(&node).is_some_and(is_recent)
     }
@@ -106,7 +106,7 @@ impl Censorship {
     }
 
     /// Sees whether the sequencer appends what is offered to it. `oldest`: the oldest input that this node has on offer.
-    pub fn watch(&mut self, context: Context<'_>, oldest: Option<InputId>, schedule: &mut Schedule) -> Alarms {
+    pub(super) fn watch(&mut self, context: Context<'_>, oldest: Option<InputId>, schedule: &mut Schedule) -> Alarms {
         let mut alarms = Alarms::default();
         let (now, me, log) = (context.now, context.settings.me, context.follower);
         let (term, holder) = match context.holder.sequencer() {
@@ -148,7 +148,7 @@ impl Censorship {
     }
 
     /// The term whose sequencer leaves something out, as far as this node can tell.
-    pub fn suspects(&self, context: Context<'_>) -> Option<Term> {
+    pub(super) fn suspects(&self, context: Context<'_>) -> Option<Term> {
         let (term, holder) = context.holder.sequencer()?;
         let now = context.now;
         let was_voted_out = self.distrusts(holder, now);
@@ -159,7 +159,7 @@ impl Censorship {
 
     /// `node` says that `offer`, which begins with the input `first`, is overdue.
     /// Returns the sequencer, if this node should pass the offer on.
-    pub fn hear(&mut self, context: Context<'_>, node: NodeId, first: InputId, offer: &Offer) -> Option<NodeId> {
+    pub(super) fn hear(&mut self, context: Context<'_>, node: NodeId, first: InputId, offer: &Offer) -> Option<NodeId> {
         let (_, sequencer) = context.holder.sequencer()?;
         let is_recent = |at: &Mono| context.now.since(*at) < TELL_EVERY_NS / 2;
         if context.cluster_state().is_evicted(node) || self.heard_at.get(&node).is_some_and(is_recent) {

@@ -39,7 +39,7 @@ const LEANS_WITHIN_NS: u64 = 1_000_000_000;
 
 /// How pauses are made up for.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum Pace {
+pub(super) enum Pace {
     /// Up to [`SHORT_PAUSE_NS`]. A server that times its clients out allows for a tenth.
     #[default]
     Gentle,
@@ -49,7 +49,7 @@ pub enum Pace {
 
 /// The clock.
 #[derive(Debug, Clone)]
-pub struct AgreedClock {
+pub(super) struct AgreedClock {
     pace: Pace,
     reads: AgreedTime,
     /// So much more it would read, had the log not stood still.
@@ -64,7 +64,7 @@ pub struct AgreedClock {
 impl AgreedClock {
     /// A clock for a term that starts now. The log ends at `end`, and according to the log, real time is `ahead_ns` ahead.
     #[must_use]
-    pub fn new(pace: Pace, end: AgreedTime, ahead_ns: i64, now: Now) -> AgreedClock {
+    pub(super) fn new(pace: Pace, end: AgreedTime, ahead_ns: i64, now: Now) -> AgreedClock {
         // An idle guest's last entry may have ended in the future.
         let earliest = end.0.saturating_sub(STEP_NS_MAX);
         let agreed = (i128::from(now.wall) - i128::from(ahead_ns)).max(i128::from(earliest));
@@ -83,14 +83,14 @@ impl AgreedClock {
 
     /// The same new clock, if the term's barrier has let `repeats_ns` pass. `ahead_ns` is that of the log.
     #[must_use]
-    pub fn after_repeats(mut self, repeats_ns: u64, ahead_ns: i64) -> AgreedClock {
+    pub(crate) fn after_repeats(mut self, repeats_ns: u64, ahead_ns: i64) -> AgreedClock {
         let lead_ns = u64::try_from(ahead_ns.saturating_sub(self.ahead_ns())).unwrap_or(0);
         self.borrowed_ns = lead_ns.min(repeats_ns);
         self
     }
 
     /// The term has begun before real time was known. The pause before it is owed now.
-    pub fn learn(&mut self, ahead_ns: i64, now: Now) {
+    pub(super) fn learn(&mut self, ahead_ns: i64, now: Now) {
         self.at.wall = now.wall.saturating_sub(now.mono.since(self.at.mono));
         self.owe(u64::try_from(self.ahead_ns().saturating_sub(ahead_ns)).unwrap_or(0));
     }
@@ -113,7 +113,7 @@ impl AgreedClock {
     }
 
     /// The clock's time at `now`, for a log that ends at `end` and whose next entry may let at most `step_ns_max` pass.
-    pub fn read(&mut self, now: Now, end: AgreedTime, step_ns_max: u64) -> AgreedTime {
+    pub(super) fn read(&mut self, now: Now, end: AgreedTime, step_ns_max: u64) -> AgreedTime {
         let passed = now.mono.since(self.at.mono);
         // What is owed beyond a short pause is paid back at twice the speed.
         let beyond = self.owed_ns.saturating_sub(SHORT_PAUSE_NS).min(passed);
@@ -143,7 +143,7 @@ impl AgreedClock {
     /// How far real time was ahead of this clock at the last reading, in nanoseconds. Owed and borrowed time do not count:
     /// the clock soon makes up for them, and a client that had corrected for them would then be wrong.
     #[must_use]
-    pub fn ahead_ns(&self) -> i64 {
+    pub(super) fn ahead_ns(&self) -> i64 {
         let agreed = i128::from(self.reads.0) + i128::from(self.owed_ns) - i128::from(self.borrowed_ns);
         let ahead = i128::from(self.at.wall) - agreed;
         i64::try_from(ahead).unwrap_or(if ahead < 0 { i64::MIN } else { i64::MAX })

@@ -52,7 +52,7 @@ impl Data<'_> {
 }
 
 /// Appends the data of the IP packet `next` to `packet`, if it continues that. The result has the later window and timestamps.
-pub fn join(packet: &mut Vec<u8>, next: &[u8]) -> bool {
+pub(super) fn join(packet: &mut Vec<u8>, next: &[u8]) -> bool {
     let Some((first, second)) = Data::of(packet).zip(Data::of(next)) else {
         return false;
     };
@@ -87,7 +87,7 @@ pub(super) mod tests {
     use super::*;
 
     /// These bytes of a stream whose sequence numbers wrap at byte 1000.
-    pub fn packet(is_ipv6: bool, bytes: std::ops::Range<u32>) -> Vec<u8> {
+    pub(crate) fn packet(is_ipv6: bool, bytes: std::ops::Range<u32>) -> Vec<u8> {
         let ip = match is_ipv6 {
             false => PacketBuilder::ipv4([1; 4], [2; 4], 9),
             true => PacketBuilder::ipv6([1; 16], [2; 16], 9),

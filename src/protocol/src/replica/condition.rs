@@ -27,7 +27,7 @@ pub(super) struct Condition {
 
 impl Condition {
     /// Not ready, and without an uplink.
-    pub fn new() -> Condition {
+    pub(super) fn new() -> Condition {
         Condition {
             edge_fit: false,
             draining: false,
@@ -37,34 +37,40 @@ impl Condition {
         }
     }
 
-    pub fn set_edge_fit(&mut self, fit: bool) {
+    pub(super) fn set_edge_fit(&mut self, fit: bool) {
         self.edge_fit = fit;
     }
 
-    pub fn set_draining(&mut self, draining: bool) {
+    pub(crate) fn set_draining(&mut self, draining: bool) {
         self.draining = draining;
     }
 
-    pub fn is_draining(&self) -> bool {
+    pub(crate) fn is_draining(&self) -> bool {
         self.draining
     }
 
-    pub fn is_caught_up(&self) -> bool {
+    pub(crate) fn is_caught_up(&self) -> bool {
         self.caught_up
     }
 
     /// What this node thinks of itself and tells its peers.
-    pub fn own(&self) -> Readiness {
+    pub(super) fn own(&self) -> Readiness {
         self.own
     }
 
     /// What was announced last. It is ready only if the log also lists this node.
-    pub fn announced(&self) -> Readiness {
+    pub(super) fn announced(&self) -> Readiness {
         self.announced
     }
 
     /// Decides again, and announces the result if it is new.
-    pub fn update(&mut self, standing: Standing, me: NodeId, cluster_state: &ClusterState, actions: &mut Vec<Action>) {
+    pub(super) fn update(
+        &mut self,
+        standing: Standing,
+        me: NodeId,
+        cluster_state: &ClusterState,
+        actions: &mut Vec<Action>,
+    ) {
         self.caught_up = standing.is_caught_up;
         self.own = match (standing.is_confirmed, self.caught_up, self.edge_fit) {
             _ if cluster_state.is_evicted(me) => Readiness::Evicted,

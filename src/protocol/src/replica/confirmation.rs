@@ -16,7 +16,7 @@ pub(super) struct Confirmation {
 impl Confirmation {
     /// The store showed, to a question asked at `asked_at`, that the log ended at `end`. That confirms the log here as soon
     /// as this node knows everything up to there; an answer alone, from a log that has moved on, confirms nothing.
-    pub fn note(&mut self, end: Index, asked_at: Mono, known: Index) {
+    pub(super) fn note(&mut self, end: Index, asked_at: Mono, known: Index) {
         if end <= known {
             self.at = self.at.max(Some(asked_at));
         } else {
@@ -26,19 +26,19 @@ impl Confirmation {
     }
 
     /// This node knows the log up to `known`.
-    pub fn reaches(&mut self, known: Index) {
+    pub(super) fn reaches(&mut self, known: Index) {
         if let Some((_, asked_at)) = self.awaited.take_if(|(index, _)| *index <= known) {
             self.at = self.at.max(Some(asked_at));
         }
     }
 
     /// When the newest question was asked that confirmed the log.
-    pub fn at(&self) -> Option<Mono> {
+    pub(super) fn at(&self) -> Option<Mono> {
         self.at
     }
 
     /// Whether the log was confirmed within the last `limit_ns`.
-    pub fn is_within(&self, limit_ns: u64, now: Mono) -> bool {
+    pub(crate) fn is_within(&self, limit_ns: u64, now: Mono) -> bool {
         self.at.is_some_and(|at| now.since(at) <= limit_ns)
     }
 }

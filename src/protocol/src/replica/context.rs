@@ -39,21 +39,21 @@ pub(super) use context;
 
 impl Context<'_> {
     /// The cluster's state at the end of the log.
-    pub fn cluster_state(&self) -> &ClusterState {
+    pub(super) fn cluster_state(&self) -> &ClusterState {
         self.follower.cluster_state()
     }
 
     /// How many nodes the cluster has according to this node's settings.
-    pub fn nodes(&self) -> u16 {
+    pub(super) fn nodes(&self) -> u16 {
         self.cluster_state().nodes_among(self.settings.nodes)
     }
 
-    pub fn lease_ns(&self) -> u64 {
+    pub(crate) fn lease_ns(&self) -> u64 {
         ns(self.settings.lease) + self.peers.fitnesses.slack_ns
     }
 
     /// See [`Holder::lost_holder`]. What a node has learned from earlier silences excuses no host that the monitors miss, too.
-    pub fn lost_holder(&self) -> Option<(NodeId, Mono)> {
+    pub(crate) fn lost_holder(&self) -> Option<(NodeId, Mono)> {
         const MISSED_NS: u64 = 200_000_000;
         let is_missed = self.peers.fitnesses.silent.contains(&self.holder.newest()?.1);
         self.holder.lost_holder(
@@ -63,12 +63,12 @@ impl Context<'_> {
     }
 
     /// The nodes that are ready as this one sees them, ascending.
-    pub fn seen_ready(&self) -> Vec<NodeId> {
+    pub(crate) fn seen_ready(&self) -> Vec<NodeId> {
         self.peers.ready(self.now, self.readiness.takes_part())
     }
 
     /// [`grants::usual`] of the nodes that keep up, in instructions a second; 0: not known.
-    pub fn usual_speed(&self) -> u64 {
+    pub(crate) fn usual_speed(&self) -> u64 {
         let others = self.peers.speeds(self.now);
         let others = others.filter(|(readiness, _)| readiness.takes_part());
         let others = others.map(|(_, speed)| speed);
@@ -76,7 +76,7 @@ impl Context<'_> {
     }
 
     /// Whether a peer waits because it has run entries beyond the end of the log that is known here.
-    pub fn is_outrun(&self) -> bool {
+    pub(crate) fn is_outrun(&self) -> bool {
         let said = self.peers.views(self.now).filter(|peer| peer.fresh);
         let mut said = said.filter_map(|peer| peer.status);
         said.any(|said| said.readiness == Readiness::DatabaseBehind && said.known > self.follower.end().index)

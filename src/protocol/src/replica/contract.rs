@@ -340,7 +340,7 @@ impl Readiness {
 
     /// Whether the node executes current entries but accepts no new traffic.
     #[must_use]
-    pub fn is_silent_node(self) -> bool {
+    pub(crate) fn is_silent_node(self) -> bool {
         matches!(self, Readiness::EdgeUnfit | Readiness::Draining)
     }
 

@@ -17,7 +17,7 @@ const GRANTS_PER_CYCLE: u64 = 4;
 const APPENDS_PER_CYCLE_MAX: u64 = 4;
 const GATHER_NS_MAX: u64 = 3_000_000;
 /// The grant of a guest that is busy with [uploads](Crowd::uploads). Those have no cycle.
-pub const UPLOAD_GRANT_NS: u64 = 20_000_000;
+pub(crate) const UPLOAD_GRANT_NS: u64 = 20_000_000;
 /// A share of 1.
 const ALL: u64 = 1 << 16;
 /// A new sample counts one part in so many.
@@ -30,7 +30,7 @@ struct Flow {
 }
 
 #[derive(Debug)]
-pub struct Crowd {
+pub(super) struct Crowd {
     /// By [`flow_of`](super::flow_of).
     flows: Vec<Flow>,
     /// How many have sent again `since` then, and in the period before.
@@ -57,14 +57,14 @@ impl Default for Crowd {
 }
 
 impl Crowd {
-    pub fn note_entry(&mut self, now: Mono) {
+    pub(super) fn note_entry(&mut self, now: Mono) {
         if now != self.entries_at[0] {
             self.entries_at = [now, self.entries_at[0]];
         }
     }
 
     /// A message of `flow` is committed. Those of one entry come at the same time.
-    pub fn note(&mut self, flow: u64, is_large: bool, now: Mono) {
+    pub(super) fn note(&mut self, flow: u64, is_large: bool, now: Mono) {
         self.note_entry(now);
         if now.since(self.since) >= LATELY_NS {
             (self.counts, self.since) = ([0, self.counts[0] * u32::from(self.is_fresh(now))], now);
@@ -93,17 +93,17 @@ impl Crowd {
     }
 
     /// Whether the crowd sends in bulk without waiting for answers. Those of a busy guest come too late for the next entry.
-    pub fn uploads(&self, now: Mono) -> bool {
+    pub(super) fn uploads(&self, now: Mono) -> bool {
         self.is_there(now) && self.streamed > ALL / 8
     }
 
     /// How long a busy guest's grant may be; 0: there is no crowd.
-    pub fn grant_ns(&self, now: Mono) -> u64 {
+    pub(crate) fn grant_ns(&self, now: Mono) -> u64 {
         u64::from(self.is_there(now)) * self.cycle_ns / GRANTS_PER_CYCLE
     }
 
     /// How long an entry may wait for the clients of the last one, if an append takes `append_ns`.
-    pub fn gather_ns(&self, append_ns: u64, now: Mono) -> u64 {
+    pub(crate) fn gather_ns(&self, append_ns: u64, now: Mono) -> u64 {
         let waits_for_log = self.is_there(now) && self.cycle_ns <= APPENDS_PER_CYCLE_MAX * append_ns;
         u64::from(waits_for_log) * append_ns.min(GATHER_NS_MAX)
     }

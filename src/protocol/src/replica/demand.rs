@@ -29,7 +29,7 @@ pub(super) struct Demand {
 }
 
 impl Demand {
-    pub fn new(budget: Budget) -> Demand {
+    pub(super) fn new(budget: Budget) -> Demand {
         Demand {
             budget,
             memory: Unsaved::default(),
@@ -41,7 +41,7 @@ impl Demand {
         }
     }
 
-    pub fn committed(&mut self, entry: &Entry) {
+    pub(super) fn committed(&mut self, entry: &Entry) {
         for input in &entry.inputs {
             match input.payload {
                 Payload::Snapshot { .. } if input.id.origin == entry.author => {
@@ -57,27 +57,27 @@ impl Demand {
         }
     }
 
-    pub fn note_stored(&mut self) {
+    pub(super) fn note_stored(&mut self) {
         self.drafted_ns = 0;
     }
 
-    pub fn note_applied(&mut self, applied: Applied) {
+    pub(crate) fn note_applied(&mut self, applied: Applied) {
         if applied.index > self.drafted {
             self.replay_ns = self.replay_ns.saturating_add(applied.ran_ns).saturating_add(ENTRY_NS);
         }
     }
 
-    pub fn note_unsaved(&mut self, memory: Unsaved) {
+    pub(super) fn note_unsaved(&mut self, memory: Unsaved) {
         if memory.at >= self.drafted {
             self.memory = memory;
         }
     }
 
-    pub fn is_replay_long(&self) -> bool {
+    pub(crate) fn is_replay_long(&self) -> bool {
         self.drafted_ns.saturating_add(self.replay_ns) > LONG_REPLAY_NS
     }
 
-    pub fn interval_ns(&self, cluster_state: &ClusterState) -> u64 {
+    pub(crate) fn interval_ns(&self, cluster_state: &ClusterState) -> u64 {
         let Demand {
             memory,
             replay_ns,
@@ -93,7 +93,7 @@ impl Demand {
     }
 
     /// `written` with only the backlog that was not put off on purpose.
-    pub fn discounted(&self, written: Written) -> Written {
+    pub(crate) fn discounted(&self, written: Written) -> Written {
         let drafted_bytes = if written.stored < Some(self.drafted) {
             self.allowed_bytes
         } else {
@@ -109,7 +109,7 @@ impl Demand {
     }
 
     /// What the host's own disk adds to it.
-    pub fn host_backlog_bytes(&self) -> u64 {
+    pub(crate) fn host_backlog_bytes(&self) -> u64 {
         UNSYNCED_FACTOR * self.memory.unsynced_bytes
     }
 }

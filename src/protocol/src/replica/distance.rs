@@ -11,13 +11,13 @@ const LATELY_NS: u64 = 1_000_000_000;
 /// A database in another city: longer than a short append takes on a busy host.
 const FAR_NS: u64 = 20_000_000;
 /// A database in the same room: a short append takes less than the bytes of a long one.
-pub const CLOSE_NS: u64 = 3_000_000;
+pub(crate) const CLOSE_NS: u64 = 3_000_000;
 /// A database that was close within so many nanoseconds still is, unless it seems far: busy hosts make every append slow.
 const STAYS_CLOSE_NS: u64 = 60_000_000_000;
 
 /// The shortest time of this second and of the one before it.
 #[derive(Debug, Default)]
-pub struct Distance {
+pub(super) struct Distance {
     since: Mono,
     shortest_ns: Option<u64>,
     before_ns: Option<u64>,
@@ -27,7 +27,7 @@ pub struct Distance {
 
 impl Distance {
     /// Something took `took_ns`.
-    pub fn note(&mut self, took_ns: u64, now: Mono) {
+    pub(super) fn note(&mut self, took_ns: u64, now: Mono) {
         if now.since(self.since) > LATELY_NS {
             self.since = now;
             self.before_ns = self.shortest_ns.take();
@@ -38,25 +38,25 @@ impl Distance {
 
     /// Whether the database is close, or only slow because the hosts are busy. More appends at once would make that worse.
     #[must_use]
-    pub fn was_close(&self) -> bool {
+    pub(crate) fn was_close(&self) -> bool {
         !self.is_far() && self.close_at.is_some_and(|at| self.since.since(at) < STAYS_CLOSE_NS)
     }
 
     /// Whether the database is so far that its distance matters more than the length of an entry.
     #[must_use]
-    pub fn is_far(&self) -> bool {
+    pub(super) fn is_far(&self) -> bool {
         self.lately_ns().is_some_and(|shortest_ns| shortest_ns > FAR_NS)
     }
 
     /// Whether the database is so close that shorter entries are committed much sooner.
     #[must_use]
-    pub fn is_close(&self) -> bool {
+    pub(super) fn is_close(&self) -> bool {
         self.lately_ns().is_some_and(|shortest_ns| shortest_ns < CLOSE_NS)
     }
 
     /// The shortest time, in nanoseconds; `None`: nothing was noted yet.
     #[must_use]
-    pub fn lately_ns(&self) -> Option<u64> {
+    pub(crate) fn lately_ns(&self) -> Option<u64> {
         self.shortest_ns.into_iter().chain(self.before_ns).min()
     }
 }

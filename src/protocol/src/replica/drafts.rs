@@ -55,7 +55,7 @@ pub(super) struct Drafts {
 
 impl Drafts {
     /// Of a node that starts after the entry at `start`, where the log has this `cluster_state`.
-    pub fn new(start: Index, cluster_state: &ClusterState) -> Drafts {
+    pub(super) fn new(start: Index, cluster_state: &ClusterState) -> Drafts {
         Drafts {
             unstored: 0,
             requested_at: cluster_state.requested().map(|it| it.at).unwrap_or_default(),
@@ -74,7 +74,7 @@ impl Drafts {
     }
 
     /// This entry is the log's end now.
-    pub fn committed(&mut self, entry: &Entry) {
+    pub(super) fn committed(&mut self, entry: &Entry) {
         self.demand.iter_mut().for_each(|demand| demand.committed(entry));
         if entry.grant.ticks > 0 {
             self.ran_last = entry.index;
@@ -91,18 +91,18 @@ impl Drafts {
     }
 
     /// The log asks for another snapshot `at` this time.
-    pub fn note_requested(&mut self, at: AgreedTime) {
+    pub(crate) fn note_requested(&mut self, at: AgreedTime) {
         (self.unstored, self.requested_at) = (self.unstored + 1, at);
     }
 
     /// The newest snapshot is stored at this time. The same entry may ask for the next one.
-    pub fn note_stored(&mut self, now: AgreedTime) {
+    pub(super) fn note_stored(&mut self, now: AgreedTime) {
         (self.unstored, self.took_ns) = (0, now.0.saturating_sub(self.requested_at.0));
         self.demand.iter_mut().for_each(Demand::note_stored);
     }
 
     /// The executor's newest figures about the disks.
-    pub fn note_written(&mut self, written: Written) {
+    pub(crate) fn note_written(&mut self, written: Written) {
         match &self.demand {
             Some(demand) => self
                 .throttle
@@ -112,12 +112,12 @@ impl Drafts {
     }
 
     /// Whether a new checkpoint would save much work, and could be confirmed.
-    pub fn is_worth_waiting(&self, context: Context<'_>) -> bool {
+    pub(crate) fn is_worth_waiting(&self, context: Context<'_>) -> bool {
         self.demand.as_ref().is_some_and(Demand::is_replay_long) && can_checkpoint(context)
     }
 
     /// This node needs a checkpoint of the present state.
-    pub fn wish(&mut self, me: NodeId, is_sequencer: bool, offers: &mut Offers) {
+    pub(super) fn wish(&mut self, me: NodeId, is_sequencer: bool, offers: &mut Offers) {
         if let Some(demand) = &mut self.demand
             && (is_sequencer || offers.draft_waits() || offers.push(Payload::Snapshot { uploader: me }).is_ok())
         {
@@ -126,7 +126,7 @@ impl Drafts {
     }
 
     /// Keeps `interval_ns` current. Only the sequencer's measurements decide, so no checkpoint is late before it asks for one.
-    pub fn review(&mut self, context: Context<'_>) {
+    pub(super) fn review(&mut self, context: Context<'_>) {
         let state = context.cluster_state();
         if let (Some(demand), Some(last)) = (&self.demand, state.requested())
             && state.stored() == Some(last.index)
@@ -139,30 +139,30 @@ impl Drafts {
     }
 
     /// See [`Event::Part`](super::Event::Part).
-    pub fn part(&mut self) {
+    pub(super) fn part(&mut self) {
         self.is_parting = true;
     }
 
-    pub fn is_parting(&self) -> bool {
+    pub(super) fn is_parting(&self) -> bool {
         self.is_parting
     }
 
     /// Whether the guest has not run since the newest snapshot.
-    pub fn is_last(&self, cluster_state: &ClusterState) -> bool {
+    pub(super) fn is_last(&self, cluster_state: &ClusterState) -> bool {
         cluster_state
             .requested()
             .is_some_and(|last| last.index >= self.ran_last)
     }
 
     /// As a sequencer: put a pause of the disks into the log if the guest owes one. Where no checkpoint can count, waiting would not help.
-    pub fn propose_disk_pause(&mut self, context: Context<'_>, is_sequencer: bool, offers: &mut Offers) {
+    pub(crate) fn propose_disk_pause(&mut self, context: Context<'_>, is_sequencer: bool, offers: &mut Offers) {
         let may_pause = is_sequencer && can_checkpoint(context);
         self.throttle
             .propose(may_pause, context.follower.end().grant.until, offers);
     }
 
     /// `node` has stored more of the snapshot at `index`.
-    pub fn note_storing(&mut self, context: Context<'_>, node: NodeId, index: Index) {
+    pub(crate) fn note_storing(&mut self, context: Context<'_>, node: NodeId, index: Index) {
         let requested = context.cluster_state().requested();
         if requested.is_some_and(|last| (last.index, last.uploader) == (index, node)) {
             self.got_on = Some((index, context.now));
@@ -170,7 +170,7 @@ impl Drafts {
     }
 
     /// As a sequencer: let all nodes take a snapshot of their state when that is due.
-    pub fn propose(&mut self, context: Context<'_>, offers: &mut Offers) {
+    pub(super) fn propose(&mut self, context: Context<'_>, offers: &mut Offers) {
         let Some(every) = context.settings.checkpoint_every else {
             return;
         };

@@ -11,11 +11,11 @@ use super::cluster_state::{Cut, OpenGrant};
 use crate::log::{AgreedTime, Entry, Index};
 
 /// Handed to the executor and not finished: enough to hide the way there and back.
-pub const RUN_AHEAD: usize = 64;
+pub(crate) const RUN_AHEAD: usize = 64;
 
 /// After an entry, and so many repeats of its grant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Position(pub Index, pub u8);
+pub(super) struct Position(pub Index, pub u8);
 
 /// An entry, or repeats that are handed out together.
 #[derive(Debug, Clone, Copy)]
@@ -27,7 +27,7 @@ struct Piece {
 }
 
 #[derive(Debug)]
-pub struct Execution {
+pub(super) struct Execution {
     applied: Position,
     running: VecDeque<Piece>,
     /// With their sizes.
@@ -40,7 +40,7 @@ pub struct Execution {
 }
 
 impl Execution {
-    pub fn after(applied: Index) -> Execution {
+    pub(super) fn after(applied: Index) -> Execution {
         Execution {
             applied: Position(applied, 0),
             running: VecDeque::new(),
@@ -51,32 +51,32 @@ impl Execution {
         }
     }
 
-    pub fn applied(&self) -> Position {
+    pub(super) fn applied(&self) -> Position {
         self.applied
     }
 
-    pub fn end(&self) -> Position {
+    pub(super) fn end(&self) -> Position {
         self.end
     }
 
     /// The pieces that are not finished, and the instructions that they grant.
-    pub fn ahead(&self) -> (u64, u64) {
+    pub(super) fn ahead(&self) -> (u64, u64) {
         ((self.running.len() + self.waiting.len()) as u64, self.ticks)
     }
 
     /// The entries that are not handed out, and their bytes.
-    pub fn waiting(&self) -> (usize, usize) {
+    pub(super) fn waiting(&self) -> (usize, usize) {
         (self.waiting.len(), self.waiting_bytes)
     }
 
     /// When the oldest piece begins that is not finished.
-    pub fn begin(&self) -> Option<AgreedTime> {
+    pub(super) fn begin(&self) -> Option<AgreedTime> {
         let oldest = self.running.front().or(self.waiting.front().map(|(piece, ..)| piece));
         oldest.map(|piece| piece.begin)
     }
 
     /// The next `entry` has so many `bytes`. Its `cut` keeps the repeats that were handed out.
-    pub fn push(&mut self, entry: Arc<Entry>, bytes: usize, cut: Cut) {
+    pub(super) fn push(&mut self, entry: Arc<Entry>, bytes: usize, cut: Cut) {
         let repeated_ticks = cut.ticks * u64::from(cut.repeats - self.end.1);
         let piece = self.add(Position(entry.index, 0), cut.at, entry.grant.ticks + repeated_ticks);
         self.waiting_bytes += bytes;
@@ -89,7 +89,7 @@ impl Execution {
     }
 
     /// The next entry for the executor, if it has room.
-    pub fn next_entry(&mut self) -> Option<Arc<Entry>> {
+    pub(super) fn next_entry(&mut self) -> Option<Arc<Entry>> {
         let (piece, entry, bytes) = self.waiting.pop_front_if(|_| self.running.len() < RUN_AHEAD)?;
         self.waiting_bytes -= bytes;
         self.running.push_back(piece);
@@ -97,7 +97,7 @@ impl Execution {
     }
 
     /// Hands out the newest entry's repeats up to `horizon`. False: the executor has them already, or has no room.
-    pub fn hand_out_repeats(&mut self, open: OpenGrant, horizon: u8) -> bool {
+    pub(crate) fn hand_out_repeats(&mut self, open: OpenGrant, horizon: u8) -> bool {
         let Position(index, handed) = self.end;
         if horizon <= handed || !self.waiting.is_empty() || self.running.len() >= RUN_AHEAD {
             return false;
@@ -109,7 +109,7 @@ impl Execution {
     }
 
     /// The executor has finished the entry at `index`, or repeats of it. `Err`: that is not what it has to finish next.
-    pub fn finish(&mut self, index: Index) -> Result<(), String> {
+    pub(super) fn finish(&mut self, index: Index) -> Result<(), String> {
         match self.running.pop_front() {
             Some(piece) if piece.end.0 == index => {
                 (self.applied, self.ticks) = (piece.end, self.ticks - piece.ticks);

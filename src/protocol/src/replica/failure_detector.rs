@@ -48,7 +48,7 @@ pub struct PeerStatus {
 
 /// A peer.
 #[derive(Debug, Clone, Default)]
-pub struct Peer {
+pub(super) struct Peer {
     /// Whether there is a link.
     pub linked: bool,
     /// Its last status, received on this link or through another node.
@@ -67,7 +67,7 @@ pub struct Peer {
 
 impl Peer {
     /// Stores its current links. Returns the links that it has lost.
-    pub fn note_links(&mut self, links: Vec<NodeId>) -> Vec<NodeId> {
+    pub(crate) fn note_links(&mut self, links: Vec<NodeId>) -> Vec<NodeId> {
         let before = std::mem::replace(&mut self.links, links.into_iter().collect());
         before.difference(&self.links).copied().collect()
     }
@@ -75,7 +75,7 @@ impl Peer {
 
 /// The newest heartbeat of a peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct LastBeat {
+pub(super) struct LastBeat {
     counter: u64,
     /// When it was seen to have moved.
     pub moved_at: Mono,
@@ -117,7 +117,7 @@ pub struct Fitnesses {
 
 /// All peers.
 #[derive(Debug)]
-pub struct Peers {
+pub(super) struct Peers {
     me: NodeId,
     peers: BTreeMap<NodeId, Peer>,
     status_ns_max: u64,
@@ -132,7 +132,7 @@ pub struct Peers {
 impl Peers {
     /// Nothing heard yet. The cluster's nodes are 0 to `nodes - 1`.
     #[must_use]
-    pub fn new(me: NodeId, nodes: u16, detect: &Detect) -> Peers {
+    pub(super) fn new(me: NodeId, nodes: u16, detect: &Detect) -> Peers {
         let peers = (0..nodes).map(NodeId).filter(|node| *node != me);
         Peers {
             me,
@@ -146,13 +146,13 @@ impl Peers {
     }
 
     /// Without the nodes that were `removed`.
-    pub fn without(mut self, removed: &[NodeId]) -> Peers {
+    pub(super) fn without(mut self, removed: &[NodeId]) -> Peers {
         self.peers.retain(|node, _| !removed.contains(node));
         self
     }
 
     /// All heartbeats were read.
-    pub fn note_beats(&mut self, beats: &[Beat], now_mono: Mono) {
+    pub(crate) fn note_beats(&mut self, beats: &[Beat], now_mono: Mono) {
         self.beats_at = Some(now_mono);
         for Beat { node, counter, age_ns } in beats.iter().copied() {
             let Some(peer) = self.peers.get_mut(&node) else {
@@ -175,7 +175,7 @@ impl Peers {
 
     /// A node that can relay messages to `node`: the first peer with links to both.
     #[must_use]
-    pub fn between(&self, node: NodeId, now_mono: Mono) -> Option<NodeId> {
+    pub(super) fn between(&self, node: NodeId, now_mono: Mono) -> Option<NodeId> {
         let linked = |(_, peer): &(&NodeId, &Peer)| peer.linked && peer.links.contains(&node);
         let mut others = self.peers.iter().filter(linked);
         others
@@ -184,7 +184,13 @@ impl Peers {
     }
 
     /// The action that sends `message` to a peer, over its link or through another peer. `None`: there is neither.
-    pub fn route(&mut self, settings: &Settings, to: NodeId, message: PeerMessage, now_mono: Mono) -> Option<Action> {
+    pub(super) fn route(
+        &mut self,
+        settings: &Settings,
+        to: NodeId,
+        message: PeerMessage,
+        now_mono: Mono,
+    ) -> Option<Action> {
         if self.linked(to) {
             return Some(Action::Send(to, message));
         }
@@ -194,7 +200,7 @@ impl Peers {
 
     /// Whether there is a way to `node`.
     #[must_use]
-    pub fn reaches(&self, node: NodeId, now_mono: Mono) -> bool {
+    pub(super) fn reaches(&self, node: NodeId, now_mono: Mono) -> bool {
         self.linked(node) || self.between(node, now_mono).is_some()
     }
 
@@ -220,20 +226,20 @@ impl Peers {
 
     /// The peers that compute and vote, ascending, ready or not: some have no uplink, others a heartbeat that stands still.
     #[must_use]
-    pub fn voting(&self, now_mono: Mono) -> Vec<NodeId> {
+    pub(super) fn voting(&self, now_mono: Mono) -> Vec<NodeId> {
         let votes = |(node, peer): &(&NodeId, &Peer)| self.is_there(**node, peer, now_mono, Readiness::votes);
         self.peers.iter().filter(votes).map(|(node, _)| *node).collect()
     }
 
     /// This node was stopped for this long, so the silence of its peers during that time does not count.
-    pub fn slept(&mut self, ns: u64) {
+    pub(super) fn slept(&mut self, ns: u64) {
         for status in self.peers.values_mut().filter_map(|peer| peer.status.as_mut()) {
             status.at = status.at + ns;
         }
     }
 
     /// The peers as they look now, ascending.
-    pub fn views(&self, now_mono: Mono) -> impl Iterator<Item = PeerView> {
+    pub(super) fn views(&self, now_mono: Mono) -> impl Iterator<Item = PeerView> {
         self.peers.iter().map(move |(node, peer)| PeerView {
             node: *node,
             linked: peer.linked,
@@ -247,34 +253,34 @@ impl Peers {
 
     /// A peer; `None` for this node itself and for unknown ones.
     #[must_use]
-    pub fn get(&self, node: NodeId) -> Option<&Peer> {
+    pub(super) fn get(&self, node: NodeId) -> Option<&Peer> {
         self.peers.get(&node)
     }
 
     /// Like [`Peers::get`].
-    pub fn get_mut(&mut self, node: NodeId) -> Option<&mut Peer> {
+    pub(super) fn get_mut(&mut self, node: NodeId) -> Option<&mut Peer> {
         self.peers.get_mut(&node)
     }
 
     /// Whether there is a link to `node`.
     #[must_use]
-    pub fn linked(&self, node: NodeId) -> bool {
+    pub(super) fn linked(&self, node: NodeId) -> bool {
         self.peers.get(&node).is_some_and(|peer| peer.linked)
     }
 
     /// All peers, ascending.
-    pub fn nodes(&self) -> impl Iterator<Item = NodeId> {
+    pub(super) fn nodes(&self) -> impl Iterator<Item = NodeId> {
         self.peers.keys().copied()
     }
 
     /// Peers with a link, ascending.
-    pub fn links(&self) -> impl Iterator<Item = NodeId> {
+    pub(super) fn links(&self) -> impl Iterator<Item = NodeId> {
         self.peers.iter().filter(|(_, peer)| peer.linked).map(|(node, _)| *node)
     }
 
     /// The ready nodes, ascending. `me_ready` is this node's own.
     #[must_use]
-    pub fn ready(&self, now_mono: Mono, me_ready: bool) -> Vec<NodeId> {
+    pub(super) fn ready(&self, now_mono: Mono, me_ready: bool) -> Vec<NodeId> {
         let others = self
             .peers
             .iter()
@@ -289,7 +295,7 @@ impl Peers {
 
     /// When the next listed peer stops counting if it stays silent.
     #[must_use]
-    pub fn expires_at(&self, now_mono: Mono) -> Option<Mono> {
+    pub(crate) fn expires_at(&self, now_mono: Mono) -> Option<Mono> {
         let counts = |readiness: Readiness| readiness.takes_part() || readiness.votes();
         let listed = self
             .peers
@@ -302,7 +308,7 @@ impl Peers {
     /// Whether at least half of the ready peers hear the sequencer of `term`. Then only this node's connection to it is
     /// broken.
     #[must_use]
-    pub fn is_heard(&self, term: Term, now_mono: Mono) -> bool {
+    pub(super) fn is_heard(&self, term: Term, now_mono: Mono) -> bool {
         let hears = |(_, peer): &(&NodeId, &Peer)| peer.status.is_some_and(|status| status.hears == Some(term));
         let ready = || {
             self.peers
@@ -315,7 +321,7 @@ impl Peers {
 
     /// How many peers say that the sequencer of `term` leaves something out.
     #[must_use]
-    pub fn suspecting(&self, term: Term, now_mono: Mono) -> usize {
+    pub(crate) fn suspecting(&self, term: Term, now_mono: Mono) -> usize {
         let suspects = |(node, peer): &(&NodeId, &Peer)| {
             self.is_fresh(**node, peer, now_mono) && peer.status.is_some_and(|status| status.suspects == Some(term))
         };
@@ -326,7 +332,7 @@ impl Peers {
     /// present fell silent at the same time, and no node is heard now, not even `lost` (which might still report that it
     /// gave up its term).
     #[must_use]
-    pub fn all_silent(&self, now_mono: Mono, lost: NodeId, lost_at: Mono) -> bool {
+    pub(crate) fn all_silent(&self, now_mono: Mono, lost: NodeId, lost_at: Mono) -> bool {
         let others = || {
             self.peers
                 .iter()
@@ -343,7 +349,7 @@ impl Peers {
     }
 
     /// The peers that were heard of lately: how ready they are, and their busy speeds.
-    pub fn speeds(&self, now_mono: Mono) -> impl Iterator<Item = (Readiness, u64)> {
+    pub(super) fn speeds(&self, now_mono: Mono) -> impl Iterator<Item = (Readiness, u64)> {
         let fresh = self
             .peers
             .iter()
@@ -353,7 +359,7 @@ impl Peers {
     }
 
     /// The ready peers on hosts that are not sick, and fast enough beside `usual`, with the times of their writes in microseconds.
-    pub fn fit(&self, now_mono: Mono, usual: u64) -> impl Iterator<Item = (NodeId, Option<u32>)> {
+    pub(super) fn fit(&self, now_mono: Mono, usual: u64) -> impl Iterator<Item = (NodeId, Option<u32>)> {
         self.peers.iter().filter_map(move |(node, peer)| {
             let status = peer.status?;
             let is_fit = self.is_ready(*node, peer, now_mono) && !is_hopeless(status.ticks_per_s, usual);
@@ -365,7 +371,7 @@ impl Peers {
     /// clearly slower than another's, then the order is by number; `lost` is left out. `me`: whether this node is fit, and the time
     /// of its writes.
     #[must_use]
-    pub fn rank(&self, now_mono: Mono, me: (bool, Option<u32>), usual: u64, lost: Option<NodeId>) -> u64 {
+    pub(super) fn rank(&self, now_mono: Mono, me: (bool, Option<u32>), usual: u64, lost: Option<NodeId>) -> u64 {
         let others = self.fit(now_mono, usual).filter(|(node, _)| Some(*node) != lost);
         let fit: BTreeMap<_, _> = others.chain(me.0.then_some((self.me, me.1))).collect();
         let fastest_us = fit.values().flatten().min().copied();

@@ -15,7 +15,7 @@ pub(super) const QUEUES: u64 = 1024;
 /// What a flow may send in its turn. Large segments have up to 64 KiB, so a flow may need several turns for one.
 const QUANTUM_BYTES: i64 = 16 << 10;
 /// Longer frames are those of a bulk transfer.
-pub const SMALL_BYTES_MAX: usize = 2 << 10;
+pub(crate) const SMALL_BYTES_MAX: usize = 2 << 10;
 
 /// Where the frames of one flow wait.
 #[derive(Debug)]
@@ -42,7 +42,7 @@ impl Flow {
 ///
 /// Invariant: every flow is once in `new` or `old`, and nothing else is.
 #[derive(Debug, Default)]
-pub struct Fair {
+pub(super) struct Fair {
     flows: BTreeMap<u64, Flow>,
     /// Flows that began to send lately, whose turn it is first; and all others.
     new: VecDeque<u64>,
@@ -51,7 +51,7 @@ pub struct Fair {
 
 impl Fair {
     /// Adds a frame to its flow. `transparent`: it is an Ethernet frame, not an IP packet.
-    pub fn push(&mut self, frame: Payload, transparent: bool) {
+    pub(super) fn push(&mut self, frame: Payload, transparent: bool) {
         let key = flow_of(&frame, transparent);
         let flow = self.flows.entry(key).or_insert_with(|| {
             self.new.push_back(key);
@@ -64,7 +64,7 @@ impl Fair {
     }
 
     /// [Joins](coalesce) the IP packet of `frame` to the last one of its flow. Returns by how many bytes that has grown.
-    pub fn join(&mut self, frame: &Payload) -> Option<usize> {
+    pub(super) fn join(&mut self, frame: &Payload) -> Option<usize> {
         let last = self.flows.get_mut(&flow_of(frame, false))?.waiting.back_mut()?;
         let (
             Payload::Frame {
@@ -86,7 +86,7 @@ impl Fair {
     }
 
     /// Takes the frame whose turn it is, if that is wanted. A long one that is not does not hold up the short ones of other flows.
-    pub fn pop_if(&mut self, mut wanted: impl FnMut(&Payload) -> bool) -> Option<Payload> {
+    pub(super) fn pop_if(&mut self, mut wanted: impl FnMut(&Payload) -> bool) -> Option<Payload> {
         loop {
             let is_new = !self.new.is_empty();
             let list = if is_new { &mut self.new } else { &mut self.old };
@@ -118,7 +118,7 @@ impl Fair {
 }
 
 /// The IP packet in `bytes`, which are an Ethernet frame if `transparent`; empty if there is none.
-pub fn packet_in(bytes: &[u8], transparent: bool) -> &[u8] {
+pub(crate) fn packet_in(bytes: &[u8], transparent: bool) -> &[u8] {
     match (transparent, bytes.get(12..14)) {
         (false, _) => bytes,
         (true, Some([0x08, 0x00] | [0x86, 0xdd])) => &bytes[14..],

@@ -38,11 +38,11 @@ const STASH_BYTES_MAX: usize = 8 << 20;
 /// Entries whose names are kept, to compare them with the store's: a second of a busy log.
 const NAMES_MAX: usize = 4096;
 /// Rows in one read: 64 largest entries still fit in memory easily.
-pub const PAGE: u32 = 128;
+pub(super) const PAGE: u32 = 128;
 
 /// Why a row was rejected, although it is the next or the last one.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum FollowError {
+pub(crate) enum FollowError {
     /// It is no entry, or not one that fits.
     #[error("entry {}: {error}", .index.0)]
     Entry {
@@ -119,7 +119,7 @@ impl Start {
 
 /// The committed log.
 #[derive(Debug)]
-pub struct Follower {
+pub(super) struct Follower {
     keys: Option<Keys>,
     end: Arc<Entry>,
     execution: Execution,
@@ -157,7 +157,7 @@ pub struct Follower {
 impl Follower {
     /// At the start of a process: nothing after `start` is known. Without `keys`, signatures are not checked.
     #[must_use]
-    pub fn new(start: &Start, keys: Option<Keys>) -> Follower {
+    pub(super) fn new(start: &Start, keys: Option<Keys>) -> Follower {
         let genesis = &start.end;
         Follower {
             keys,
@@ -185,59 +185,59 @@ impl Follower {
 
     /// The newest committed entry without a hole before it.
     #[must_use]
-    pub fn end(&self) -> &Entry {
+    pub(super) fn end(&self) -> &Entry {
         &self.end
     }
 
     /// Whether the log ends here for this process, because its end is a cutover to another.
     #[must_use]
-    pub fn has_cut_over(&self) -> bool {
+    pub(super) fn has_cut_over(&self) -> bool {
         self.has_cut_over
     }
 
     /// The newest entry applied.
     #[must_use]
-    pub fn applied(&self) -> Index {
+    pub(super) fn applied(&self) -> Index {
         self.execution.applied().0
     }
 
     /// What the log says of the cluster at its end.
     #[must_use]
-    pub fn cluster_state(&self) -> &ClusterState {
+    pub(super) fn cluster_state(&self) -> &ClusterState {
         &self.cluster_state
     }
 
     /// What changed in the roll since the last call.
-    pub fn take_turns(&mut self) -> Vec<ClusterEvent> {
+    pub(crate) fn take_turns(&mut self) -> Vec<ClusterEvent> {
         std::mem::take(&mut self.turns)
     }
 
     /// The ready nodes as the log says at its end.
     #[must_use]
-    pub fn ready(&self) -> &[NodeId] {
+    pub(super) fn ready(&self) -> &[NodeId] {
         self.cluster_state.ready()
     }
 
     /// [`Execution::ahead`].
     #[must_use]
-    pub fn ahead(&self) -> (u64, u64) {
+    pub(super) fn ahead(&self) -> (u64, u64) {
         self.execution.ahead()
     }
 
     /// The entries that this process has taken in, and the repeats before them.
     #[must_use]
-    pub fn grants(&self) -> u64 {
+    pub(super) fn grants(&self) -> u64 {
         self.grants
     }
 
     /// The instructions that the `next` entry grants, with those of the repeats before it.
     #[must_use]
-    pub fn ticks_of(&self, next: &Entry) -> u64 {
+    pub(crate) fn ticks_of(&self, next: &Entry) -> u64 {
         next.grant.ticks + self.end.grant.ticks * u64::from(self.cluster_state.repeats_before(next))
     }
 
     /// `node` has announced `horizon`. Only the sequencer of the newest term can promise that.
-    pub fn note_horizon(&mut self, node: NodeId, horizon: Horizon) {
+    pub(crate) fn note_horizon(&mut self, node: NodeId, horizon: Horizon) {
         if (node, horizon.term) == (self.end.author, self.end.term) && horizon.index >= self.end.index {
             self.horizon = Some(horizon);
         }
@@ -253,24 +253,24 @@ impl Follower {
 
     /// Agreed time at the horizon, or else at the end of the newest entry.
     #[must_use]
-    pub fn certain_until(&self) -> AgreedTime {
+    pub(super) fn certain_until(&self) -> AgreedTime {
         self.horizon()
             .map_or(self.end.grant.until, |(open, horizon)| open.after(horizon.repeats))
     }
 
     /// A peer says that the entry at `index` exists.
-    pub fn note_rumour(&mut self, index: Index) {
+    pub(crate) fn note_rumour(&mut self, index: Index) {
         self.rumour = self.rumour.max(index);
         self.fresh_rumour = self.fresh_rumour.max(index);
     }
 
     /// The entry at `index` exists.
-    pub fn note_head(&mut self, index: Index) {
+    pub(crate) fn note_head(&mut self, index: Index) {
         self.head = self.head.max(index);
     }
 
     /// The store says that its last entry is at `index`.
-    pub fn set_head(&mut self, index: Index) {
+    pub(crate) fn set_head(&mut self, index: Index) {
         self.head = index.max(self.end.index);
         let last = Position(self.head, 0).max(self.execution.end());
         self.goal = self.goal.map(|(goal, since)| (goal.min(last), since));
@@ -278,14 +278,14 @@ impl Follower {
 
     /// Whether this node lacks entries that are known to exist, and has room for them.
     #[must_use]
-    pub fn wants_reading(&self) -> bool {
+    pub(crate) fn wants_reading(&self) -> bool {
         let is_behind = self.head.max(self.rumour) > self.end.index || !self.end_read;
         self.is_doubted || is_behind && self.room() > 0
     }
 
     /// How many rows to ask the store for.
     #[must_use]
-    pub fn room(&self) -> u32 {
+    pub(super) fn room(&self) -> u32 {
         let (waiting, waiting_bytes) = self.execution.waiting();
         if waiting_bytes > WAITING_BYTES_MAX || self.has_cut_over {
             return 0;
@@ -295,12 +295,12 @@ impl Follower {
     }
 
     /// A read of the store begins.
-    pub fn note_reading(&mut self) {
+    pub(crate) fn note_reading(&mut self) {
         self.fresh_rumour = self.end.index;
     }
 
     /// A read of the store showed nothing after the end.
-    pub fn note_end_read(&mut self) {
+    pub(crate) fn note_end_read(&mut self) {
         self.end_read = true;
         self.rumour = self.fresh_rumour;
     }
@@ -310,7 +310,7 @@ impl Follower {
     ///
     /// # Errors
     /// The row cannot be part of this log. (A stashed row that does not fit is dropped, and read again later.)
-    pub fn take_in(&mut self, row: Row) -> Result<Vec<Arc<Entry>>, FollowError> {
+    pub(super) fn take_in(&mut self, row: Row) -> Result<Vec<Arc<Entry>>, FollowError> {
         self.take_in_with(row, None)
     }
 
@@ -335,7 +335,7 @@ impl Follower {
     ///
     /// # Errors
     /// Like [`Follower::take_in`].
-    pub fn take_in_told(&mut self, row: Row, own: &Offers) -> Result<Vec<Arc<Entry>>, FollowError> {
+    pub(crate) fn take_in_told(&mut self, row: Row, own: &Offers) -> Result<Vec<Arc<Entry>>, FollowError> {
         if row.term > self.end.term {
             self.note_rumour(row.index);
             return Ok(Vec::new());
@@ -345,25 +345,25 @@ impl Follower {
 
     /// Somebody speaks of a new term: this node may have slept, and what it has to execute may be of the past. Ask the store
     /// first.
-    pub fn doubt(&mut self) {
+    pub(super) fn doubt(&mut self) {
         self.is_doubted = true;
     }
 
     /// The store answered, or could not.
-    pub fn doubt_no_more(&mut self) {
+    pub(crate) fn doubt_no_more(&mut self) {
         self.is_doubted = false;
     }
 
     /// Whether the store's last entry has the name of the one that is known here; `None`: it is too old, or not known yet.
     #[must_use]
-    pub fn is_known(&self, head: &Head) -> Option<bool> {
+    pub(super) fn is_known(&self, head: &Head) -> Option<bool> {
         Some(self.name_at(head.index)?.id == head.id)
     }
 
     /// Whether a row of the store is the entry that is known here, with its whole history; `None`: as for
     /// [`Follower::is_known`]. An id alone proves nothing: whoever appends chooses it.
     #[must_use]
-    pub fn is_same(&self, row: &Row) -> Option<bool> {
+    pub(super) fn is_same(&self, row: &Row) -> Option<bool> {
         let chain = self.name_at(row.index)?.chain;
         Some(Entry::decode(row).is_ok_and(|entry| entry.chain == chain))
     }
@@ -375,7 +375,7 @@ impl Follower {
 
     /// Rows that looked committed and were none of this log's.
     #[must_use]
-    pub fn rejected(&self) -> u64 {
+    pub(super) fn rejected(&self) -> u64 {
         self.rejected
     }
 
@@ -383,7 +383,7 @@ impl Follower {
     ///
     /// # Errors
     /// See [`FollowError`].
-    pub fn take_in_own(&mut self, entry: &Arc<Entry>, bytes: usize) -> Result<bool, FollowError> {
+    pub(crate) fn take_in_own(&mut self, entry: &Arc<Entry>, bytes: usize) -> Result<bool, FollowError> {
         self.note_head(entry.index);
         if entry.index <= self.end.index {
             return self.compare(entry.index, entry.id).map(|()| false);
@@ -396,7 +396,7 @@ impl Follower {
     }
 
     /// The next entry for the executor, if it may have one.
-    pub fn next_to_run(&mut self) -> Option<Arc<Entry>> {
+    pub(crate) fn next_to_run(&mut self) -> Option<Arc<Entry>> {
         if self.is_doubted {
             None
         } else {
@@ -405,7 +405,7 @@ impl Follower {
     }
 
     /// The same for the repeats up to a horizon.
-    pub fn next_repeats(&mut self) -> Option<Horizon> {
+    pub(crate) fn next_repeats(&mut self) -> Option<Horizon> {
         let (open, horizon) = self.horizon().filter(|_| !self.is_doubted)?;
         self.execution
             .hand_out_repeats(open, horizon.repeats)
@@ -413,7 +413,7 @@ impl Follower {
     }
 
     /// [`Execution::finish`].
-    pub fn applied_one(&mut self, index: Index) -> Result<(), String> {
+    pub(crate) fn applied_one(&mut self, index: Index) -> Result<(), String> {
         self.execution.finish(index)
     }
 
@@ -421,7 +421,7 @@ impl Follower {
     /// exceeds `lag_ns_max`. If it did not keep up, or if the log was not `confirmed` for a while, all entries that the log
     /// contained when it was confirmed again count as the past, however few they are. They must be executed first, and
     /// their outputs are of no use to anybody.
-    pub fn caught_up(&mut self, now_mono: Mono, lag_ns_max: u64, confirmed: bool) -> bool {
+    pub(crate) fn caught_up(&mut self, now_mono: Mono, lag_ns_max: u64, confirmed: bool) -> bool {
         let (applied, head) = (
             self.execution.applied(),
             Position(self.head, 0).max(self.execution.end()),
@@ -452,7 +452,7 @@ impl Follower {
 
     /// When [`Follower::caught_up`] becomes false if nothing happens.
     #[must_use]
-    pub fn late_at(&self, lag_ns_max: u64) -> Option<Mono> {
+    pub(crate) fn late_at(&self, lag_ns_max: u64) -> Option<Mono> {
         self.goal.map(|(_, since)| since + lag_ns_max + 1)
     }
 

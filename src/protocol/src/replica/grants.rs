@@ -9,28 +9,28 @@
 use crate::log::{AgreedTime, Grant};
 
 /// Instructions a second before anything was measured: a modest host.
-pub const RATE_START: u64 = GRANT_RATE_MIN;
+pub(crate) const RATE_START: u64 = GRANT_RATE_MIN;
 /// Slowest and fastest rate believed, in instructions a second.
-pub const RATE_LIMITS: (u64, u64) = (250_000, 4_000_000_000);
+pub(crate) const RATE_LIMITS: (u64, u64) = (250_000, 4_000_000_000);
 /// The lowest rate from which grants are computed, in instructions a second. One grant must be enough for the guest's work
 /// on a request, some 100,000 instructions; otherwise each request costs several appends. On a slower host, a grant takes
 /// longer, and the next one comes later.
-pub const GRANT_RATE_MIN: u64 = 200_000_000;
+pub(crate) const GRANT_RATE_MIN: u64 = 200_000_000;
 /// But no grant takes the slowest node longer than this, in nanoseconds: nodes that are behind for `lag_max` are not ready. The
 /// machine counts slow events as many instructions, so this and the next limit only matter for those that we do not know of.
-pub const TAKES_NS_MAX: u64 = 400_000_000;
+pub(crate) const TAKES_NS_MAX: u64 = 400_000_000;
 /// A grant must also not take longer than this, in nanoseconds, if the guest becomes as slow again as it recently was.
 /// Otherwise a program that is fast now, and much slower a moment later, could block all nodes again and again.
-pub const TAKES_AGAIN_NS_MAX: u64 = 2_000_000_000;
+pub(crate) const TAKES_AGAIN_NS_MAX: u64 = 2_000_000_000;
 /// Shortest and longest grant of a busy guest, in nanoseconds: shorter ones cost more than they gain in latency (at 1 ms,
 /// statements, doorbells and wake-ups take a twelfth of a host that runs three nodes), longer ones let a frame wait too
 /// long.
-pub const BUSY_NS_LIMITS: (u64, u64) = (2_000_000, 10_000_000);
+pub(crate) const BUSY_NS_LIMITS: (u64, u64) = (2_000_000, 10_000_000);
 /// But the guest must not starve while the database is far and few appends are under way: grants then have up to so many nanoseconds.
 const FAR_BUSY_NS_MAX: u64 = 75_000_000;
 /// Grants of a busy guest that nothing came in for in [`QUIET_NS`] are at least this long, in nanoseconds: the first
 /// packet after that may wait for one and a half of them.
-pub const QUIET_BUSY_NS_MIN: u64 = 5_000_000;
+pub(crate) const QUIET_BUSY_NS_MIN: u64 = 5_000_000;
 /// Where an append takes long, it also costs the hosts much. Such grants then last for so many appends, up to so many nanoseconds.
 const QUIET_APPENDS: (u64, u64) = (8, 20_000_000);
 /// Unless that is more than so many instructions. A fast guest can turn to the slowest ones, of which a host does 100 million a second.
@@ -39,16 +39,16 @@ pub(super) const QUIET_TICKS_MAX: u64 = 8_000_000;
 /// wake at once, and a tick is then an instruction of each.
 const CORE_TICKS_MAX: u64 = 40_000_000;
 /// Without an input for this long, in nanoseconds, a guest is left to its work.
-pub const QUIET_NS: u64 = 500_000_000;
+pub(crate) const QUIET_NS: u64 = 500_000_000;
 /// Most agreed time one entry lets pass, in nanoseconds: half the shortest retransmission timer of Linux (200 ms), so that an
 /// entry that comes late lets none of them run out before an answer had its time.
-pub const STEP_NS_MAX: u64 = 100_000_000;
+pub(crate) const STEP_NS_MAX: u64 = 100_000_000;
 /// A guest that stopped for good gets an entry this often, in nanoseconds: a sign that the log is alive.
-pub const STOPPED_NS: u64 = 1_000_000_000;
+pub(crate) const STOPPED_NS: u64 = 1_000_000_000;
 
 /// As fast as half of the nodes can go, in instructions a second; `None`: no speed is known. Speeds of 0 are not.
 #[must_use]
-pub fn usual(speeds: impl IntoIterator<Item = u64>) -> Option<u64> {
+pub(crate) fn usual(speeds: impl IntoIterator<Item = u64>) -> Option<u64> {
     let mut speeds: Vec<u64> = speeds.into_iter().filter(|speed| *speed > 0).collect();
     speeds.sort_unstable_by(|a, b| b.cmp(a));
     speeds.get(speeds.len().saturating_sub(1) / 2).copied()
@@ -56,7 +56,7 @@ pub fn usual(speeds: impl IntoIterator<Item = u64>) -> Option<u64> {
 
 /// Whether a host is too slow to be waited for: less than half as fast as `usual`.
 #[must_use]
-pub fn is_hopeless(speed: u64, usual: u64) -> bool {
+pub(crate) fn is_hopeless(speed: u64, usual: u64) -> bool {
     speed > 0 && speed < usual / 2
 }
 
@@ -67,7 +67,7 @@ pub fn is_hopeless(speed: u64, usual: u64) -> bool {
 /// A node that is catching up counts with two thirds of its speed, but not with less than half the speed of the others.
 /// Otherwise it would need twenty times as long as it was away, and a slower host would never catch up with a busy guest.
 #[must_use]
-pub fn rate(
+pub(crate) fn rate(
     keeping_up: impl IntoIterator<Item = u64>,
     catching_up: impl IntoIterator<Item = u64>,
     share_permille: u64,
@@ -88,7 +88,7 @@ pub fn rate(
 
 /// The time between two appends that follow each other as fast as they may, in nanoseconds.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Between {
+pub(crate) struct Between {
     /// On average. A busy host makes it long for a while.
     pub usual_ns: u64,
     /// At best. Only distance makes it long.
@@ -97,7 +97,7 @@ pub struct Between {
 
 /// How long a busy guest's grant is, in nanoseconds; `quiet`: nothing came in lately.
 #[must_use]
-pub fn busy_ns(rate: u64, between: Between, quiet: bool) -> u64 {
+pub(crate) fn busy_ns(rate: u64, between: Between, quiet: bool) -> u64 {
     let (shortest, longest) = BUSY_NS_LIMITS;
     let (appends, quiet_ns_max) = QUIET_APPENDS;
     let quiet_ns = between
@@ -129,7 +129,7 @@ pub(super) fn for_slow_guest(rate: u64, busy_ns: u64, between: Between) -> u64 {
 
 /// Instructions that take `duration_ns` at `rate` a second.
 #[must_use]
-pub fn ticks(rate: u64, duration_ns: u64) -> u64 {
+pub(crate) fn ticks(rate: u64, duration_ns: u64) -> u64 {
     let ticks = u128::from(rate) * u128::from(duration_ns) / 1_000_000_000;
     u64::try_from(ticks).unwrap_or(u64::MAX)
 }
@@ -142,20 +142,20 @@ fn busy_ticks(rate: u64, busy_ns: u64) -> u64 {
 /// How long the slowest node needs for a whole grant, in nanoseconds: more than `busy_ns` where it is slower than
 /// [`GRANT_RATE_MIN`].
 #[must_use]
-pub fn takes_ns(rate: u64, busy_ns: u64) -> u64 {
+pub(crate) fn takes_ns(rate: u64, busy_ns: u64) -> u64 {
     duration_ns(rate, busy_ticks(rate, busy_ns))
 }
 
 /// Nanoseconds that `ticks` instructions take at `rate` a second.
 #[must_use]
-pub fn duration_ns(rate: u64, ticks: u64) -> u64 {
+pub(crate) fn duration_ns(rate: u64, ticks: u64) -> u64 {
     let ns = u128::from(ticks) * 1_000_000_000 / u128::from(rate.max(1));
     u64::try_from(ns).unwrap_or(u64::MAX)
 }
 
 /// The expected use of a grant by the guest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Purpose {
+pub(crate) enum Purpose {
     /// It has work: it runs, or an input enters.
     Work,
     /// It waits; only time has to pass.
@@ -169,7 +169,7 @@ pub enum Purpose {
 impl Purpose {
     /// Most agreed time that one entry for this lets pass, in nanoseconds.
     #[must_use]
-    pub fn step_ns_max(self) -> u64 {
+    pub(crate) fn step_ns_max(self) -> u64 {
         match self {
             Purpose::Work | Purpose::Idle => STEP_NS_MAX,
             Purpose::Stopped => STOPPED_NS,
@@ -180,7 +180,7 @@ impl Purpose {
 
 /// The inputs for computing a grant.
 #[derive(Debug, Clone, Copy)]
-pub struct Situation {
+pub(crate) struct Situation {
     /// What for.
     pub purpose: Purpose,
     /// Agreed time at the end of the log.
@@ -208,7 +208,7 @@ impl Situation {
 
 /// The grant of the next entry.
 #[must_use]
-pub fn grant(situation: &Situation) -> Grant {
+pub(crate) fn grant(situation: &Situation) -> Grant {
     let Situation {
         end,
         now,

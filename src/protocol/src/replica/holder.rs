@@ -19,7 +19,7 @@ const SILENT_NS_MAX: u64 = 1_000_000_000;
 
 /// The known state of the lease.
 #[derive(Debug, Default)]
-pub struct Holder {
+pub(super) struct Holder {
     seen: Option<Lease>,
     newest: Option<(Term, NodeId)>,
     /// The newest sign of life of the newest holder.
@@ -42,25 +42,25 @@ pub struct Holder {
 impl Holder {
     /// The newest term known and who holds it.
     #[must_use]
-    pub fn newest(&self) -> Option<(Term, NodeId)> {
+    pub(super) fn newest(&self) -> Option<(Term, NodeId)> {
         self.newest
     }
 
     /// The newest term known; 0: none.
     #[must_use]
-    pub fn term(&self) -> Term {
+    pub(super) fn term(&self) -> Term {
         self.newest.map_or(Term(0), |(term, _)| term)
     }
 
     /// The sequencer, if it is known to append.
     #[must_use]
-    pub fn sequencer(&self) -> Option<(Term, NodeId)> {
+    pub(super) fn sequencer(&self) -> Option<(Term, NodeId)> {
         self.newest.filter(|_| self.active)
     }
 
     /// `node` holds `term` and appends: it reported this itself, or one of its commits arrived. So it does not count as
     /// lost any more. Returns whether this is new.
-    pub fn appends(&mut self, term: Term, node: NodeId, now_mono: Mono) -> bool {
+    pub(super) fn appends(&mut self, term: Term, node: NodeId, now_mono: Mono) -> bool {
         // Whoever speaks of another node's term must not keep that node in office.
         let is_another_s = self
             .newest
@@ -81,7 +81,7 @@ impl Holder {
     }
 
     /// This node took the lease.
-    pub fn taken(&mut self, term: Term, me: NodeId, now_mono: Mono) {
+    pub(super) fn taken(&mut self, term: Term, me: NodeId, now_mono: Mono) {
         self.refuted.remove(&me);
         self.adopt(term, me, now_mono);
     }
@@ -89,7 +89,7 @@ impl Holder {
     /// The lease as the store showed it to a question of `asked_at`. Whether there is a new holder.
     ///
     /// Older information that contradicts this answer is discarded: a node was wrong, or the store lost a lease.
-    pub fn read(&mut self, lease: Lease, asked_at: Mono, now_mono: Mono) -> bool {
+    pub(super) fn read(&mut self, lease: Lease, asked_at: Mono, now_mono: Mono) -> bool {
         self.refuted.remove(&lease.holder);
         if let Some((term, node)) = self.newest
             && (term, node) != (lease.term, lease.holder)
@@ -108,14 +108,14 @@ impl Holder {
     }
 
     /// The link to `node` broke, or the node reported that it gave up its term.
-    pub fn lost(&mut self, node: NodeId, now_mono: Mono) {
+    pub(super) fn lost(&mut self, node: NodeId, now_mono: Mono) {
         if self.newest.is_some_and(|(_, holder)| holder == node) && self.lost_at.is_none() {
             self.lost_at = Some(now_mono);
         }
     }
 
     /// Something came from `node`. If it was replaced for its silence, and its lease had not run out yet, that was wrong.
-    pub fn heard(&mut self, node: NodeId, now_mono: Mono, lease_ns: u64) {
+    pub(super) fn heard(&mut self, node: NodeId, now_mono: Mono, lease_ns: u64) {
         if let Some((_, since)) = self.silent.take_if(|(silent, _)| *silent == node) {
             let silent_ns = now_mono.since(since);
             if silent_ns < lease_ns {
@@ -125,12 +125,12 @@ impl Holder {
     }
 
     /// This node did not run for `ns`, so that time says nothing of the holder.
-    pub fn discount(&mut self, ns: u64) {
+    pub(super) fn discount(&mut self, ns: u64) {
         self.heard_at = self.heard_at.map(|at| at + ns);
     }
 
     /// The link to `node` is back.
-    pub fn found(&mut self, node: NodeId) {
+    pub(super) fn found(&mut self, node: NodeId) {
         if self.newest.is_some_and(|(_, holder)| holder == node) {
             (self.lost_at, self.heard_at) = (None, None);
         }
@@ -139,7 +139,7 @@ impl Holder {
     /// The holder that is presumed lost, and since when. That time may be in the future: then the holder
     /// counts as lost if it stays silent until then.
     #[must_use]
-    pub fn lost_holder(&self, now_mono: Mono, lease_ns: u64) -> Option<(NodeId, Mono)> {
+    pub(crate) fn lost_holder(&self, now_mono: Mono, lease_ns: u64) -> Option<(NodeId, Mono)> {
         let (_, holder) = self.newest?;
         let time_limit_ns = self.silence.time_limit_ns(now_mono, lease_ns);
         let silent = self.heard_at.map(|at| at + time_limit_ns);
@@ -148,7 +148,7 @@ impl Holder {
 
     /// Why the lease is challenged now.
     #[must_use]
-    pub fn doubt(&self, now_mono: Mono, lease_ns: u64) -> Cause {
+    pub(super) fn doubt(&self, now_mono: Mono, lease_ns: u64) -> Cause {
         if self.alive_at + lease_ns <= now_mono {
             return Cause::LeaseEnded;
         }
@@ -161,7 +161,7 @@ impl Holder {
     /// When a node of this rank may challenge. Only after the lease was read. `lost_at`: when the holder is
     /// thought to be gone for another reason than its lease.
     #[must_use]
-    pub fn challenge_at(
+    pub(crate) fn challenge_at(
         &self,
         me: NodeId,
         incarnation: u64,
@@ -186,7 +186,7 @@ impl Holder {
 
     /// The lease to name when this node takes over.
     #[must_use]
-    pub fn seen(&self) -> Option<Lease> {
+    pub(super) fn seen(&self) -> Option<Lease> {
         self.seen.filter(|seen| seen.term == self.term())
     }
 

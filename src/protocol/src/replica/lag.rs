@@ -16,7 +16,7 @@ pub(super) struct Lag {
 }
 
 impl Lag {
-    pub fn limit_ns(&mut self, context: Context<'_>, is_sequencer: bool) -> u64 {
+    pub(crate) fn limit_ns(&mut self, context: Context<'_>, is_sequencer: bool) -> u64 {
         let (now, applied, limit_ns) = (context.now, context.follower.applied(), ns(context.settings.lag_max));
         let heard = || {
             context

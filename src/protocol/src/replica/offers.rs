@@ -30,7 +30,7 @@ const RESERVE_BYTES: usize = 64 << 10;
 /// The same for control inputs: thousands of votes, or all of what somebody pastes into a console.
 const CONTROL_WINDOW_BYTES: usize = 256 << 10;
 /// The most a node has on offer: a sequencer has room for that much of each.
-pub const ON_OFFER_BYTES_MAX: usize = FRAMES_WINDOW_BYTES[1] + CONTROL_WINDOW_BYTES + 2 * RESERVE_BYTES;
+pub(crate) const ON_OFFER_BYTES_MAX: usize = FRAMES_WINDOW_BYTES[1] + CONTROL_WINDOW_BYTES + 2 * RESERVE_BYTES;
 /// With no more on offer, the time until it is committed is that of an append.
 const SHORT_QUEUE_BYTES: usize = 64 << 10;
 /// Bytes that wait in all; further ones are refused.
@@ -85,7 +85,7 @@ impl Line {
 /// Invariants: `numbered` has the numbers before `next_sequence` without gaps, and `offered` of them are offered. What was
 /// offered together is always offered together again: a sequencer may have appended it.
 #[derive(Debug)]
-pub struct Offers {
+pub(super) struct Offers {
     origin: NodeId,
     incarnation: u64,
     /// In each line.
@@ -123,7 +123,7 @@ pub struct Offers {
 impl Offers {
     /// None yet. Of frames and of control inputs `count_max` each may wait.
     #[must_use]
-    pub fn new(origin: NodeId, incarnation: u64, count_max: usize) -> Offers {
+    pub(super) fn new(origin: NodeId, incarnation: u64, count_max: usize) -> Offers {
         Offers {
             origin,
             incarnation,
@@ -152,13 +152,13 @@ impl Offers {
 
     /// Which network cards get Ethernet frames (mode `l2`), in their order. Otherwise none does.
     #[must_use]
-    pub fn with_transparent(self, transparent: Vec<bool>) -> Offers {
+    pub(crate) fn with_transparent(self, transparent: Vec<bool>) -> Offers {
         Offers { transparent, ..self }
     }
 
     /// Lets a bulk transfer make offers as long as these settings allow. On a limited link, a status would wait behind them.
     #[must_use]
-    pub fn with_limits(self, entry_bytes_max: usize, link_bytes_per_s: Option<u64>) -> Offers {
+    pub(crate) fn with_limits(self, entry_bytes_max: usize, link_bytes_per_s: Option<u64>) -> Offers {
         let bulk_bytes_max = match link_bytes_per_s {
             Some(_) => Offer::BYTES_MAX,
             None => entry_bytes_max.clamp(Offer::BYTES_MAX, Offer::BULK_BYTES_MAX),
@@ -168,19 +168,19 @@ impl Offers {
 
     /// How many wait.
     #[must_use]
-    pub fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.control.count + self.frames.count
     }
 
     /// How many of them are control inputs.
     #[must_use]
-    pub fn control_count(&self) -> usize {
+    pub(crate) fn control_count(&self) -> usize {
         self.control.count
     }
 
     /// How much room is left for frames, in thousandths.
     #[must_use]
-    pub fn frames_left_permille(&self) -> u32 {
+    pub(super) fn frames_left_permille(&self) -> u32 {
         let left = |used: usize, most: usize| 1000 - 1000 * used.min(most) / most;
         let (count, bytes) = (self.frames.count, self.frames.bytes);
         let permille = left(count, self.count_max).min(left(bytes, FRAMES_BYTES_MAX));
@@ -198,7 +198,7 @@ impl Offers {
     ///
     /// # Errors
     /// Returns the input if it is too large or if too many inputs of its kind wait.
-    pub fn push(&mut self, payload: Payload) -> Result<(), Payload> {
+    pub(super) fn push(&mut self, payload: Payload) -> Result<(), Payload> {
         let (bytes, count_max) = (payload.encoded_bytes_max(), self.count_max);
         let line = self.line(&payload);
         let full = line.count >= count_max || line.bytes + bytes > line.bytes_max;
@@ -227,31 +227,31 @@ impl Offers {
 
     /// Whether a membership input waits. One is enough, because its contents are filled in when it is appended.
     #[must_use]
-    pub fn membership_waits(&self) -> bool {
+    pub(crate) fn membership_waits(&self) -> bool {
         self.waits(|payload| matches!(payload, Payload::Membership { .. }))
     }
 
     /// Whether a request for a draft waits.
     #[must_use]
-    pub fn draft_waits(&self) -> bool {
+    pub(crate) fn draft_waits(&self) -> bool {
         self.waits(|payload| matches!(payload, Payload::Snapshot { .. }))
     }
 
     /// Whether a control input of this kind is not committed.
-    pub fn waits(&self, is_it: impl Fn(&Payload) -> bool) -> bool {
+    pub(super) fn waits(&self, is_it: impl Fn(&Payload) -> bool) -> bool {
         let numbered = self.numbered.iter().map(|input| &input.payload);
         self.control.count > 0 && self.control_waiting.iter().chain(numbered).any(is_it)
     }
 
     /// Whether real time waits; like a membership, it is filled in when it is appended.
     #[must_use]
-    pub fn real_time_waits(&self) -> bool {
+    pub(crate) fn real_time_waits(&self) -> bool {
         self.waits(|payload| matches!(payload, Payload::RealTime { .. }))
     }
 
     /// Whether a statement about operators waits.
     #[must_use]
-    pub fn operators_wait(&self) -> bool {
+    pub(crate) fn operators_wait(&self) -> bool {
         self.waits(|payload| matches!(payload, Payload::Operators(_)))
     }
 
@@ -260,7 +260,7 @@ impl Offers {
     }
 
     /// The log has a new entry.
-    pub fn log_moved(&mut self, now_mono: Mono) {
+    pub(crate) fn log_moved(&mut self, now_mono: Mono) {
         self.moved_at = now_mono;
         self.crowd.note_entry(now_mono);
     }
@@ -271,7 +271,7 @@ impl Offers {
     }
 
     /// Takes all that wait, for another process: this one offers nothing more.
-    pub fn take_all(&mut self) -> impl Iterator<Item = Payload> + use<> {
+    pub(super) fn take_all(&mut self) -> impl Iterator<Item = Payload> + use<> {
         let mut all = std::mem::replace(self, Offers::new(self.origin, self.incarnation, 0));
         let numbered = all.numbered.into_iter().map(|input| input.payload);
         let frames = std::iter::from_fn(move || all.frames_waiting.pop_if(|_| true));
@@ -279,7 +279,7 @@ impl Offers {
     }
 
     /// This input, of any node, is in the log.
-    pub fn observe(&mut self, payload: &Payload, now_mono: Mono) {
+    pub(super) fn observe(&mut self, payload: &Payload, now_mono: Mono) {
         let Payload::Frame { nic, bytes, .. } = payload else {
             return;
         };
@@ -300,13 +300,13 @@ impl Offers {
 
     /// Whether the log has a bulk transfer, of any node.
     #[must_use]
-    pub fn has_bulk(&self, now_mono: Mono) -> bool {
+    pub(crate) fn has_bulk(&self, now_mono: Mono) -> bool {
         self.sparse.has_bulk(now_mono)
     }
 
     /// Whether a crowd sends in bulk, and nobody waits beside it.
     #[must_use]
-    pub fn has_only_uploads(&self, now_mono: Mono) -> bool {
+    pub(crate) fn has_only_uploads(&self, now_mono: Mono) -> bool {
         self.crowd.uploads(now_mono) && !self.sparse.is_active(now_mono)
     }
 
@@ -314,7 +314,7 @@ impl Offers {
     ///
     /// # Errors
     /// It is ours but not the oldest waiting input: somebody else uses our identity.
-    pub fn acknowledge(&mut self, id: InputId, now_mono: Mono) -> Result<bool, String> {
+    pub(super) fn acknowledge(&mut self, id: InputId, now_mono: Mono) -> Result<bool, String> {
         if (id.origin, id.incarnation) != (self.origin, self.incarnation) {
             return Ok(false);
         }
@@ -357,14 +357,14 @@ impl Offers {
     }
 
     /// Another sequencer, or a new link to it: offer everything again.
-    pub fn start_over(&mut self) {
+    pub(crate) fn start_over(&mut self) {
         self.offered = 0;
         self.offered_at.clear();
         self.again_ns = self.first_again_ns();
     }
 
     /// The inputs to offer now, to be signed together. `None`: there is nothing to offer.
-    pub fn next_offer(&mut self, now_mono: Mono) -> Option<Vec<Input>> {
+    pub(crate) fn next_offer(&mut self, now_mono: Mono) -> Option<Vec<Input>> {
         if self.offered > 0 && now_mono >= self.again_at {
             // While the log stands still, the sequencer most likely has them. Only few bytes are worth sending in case it has not.
             let stands_still = now_mono.since(self.moved_at) > self.again_ns / 2;
@@ -397,7 +397,7 @@ impl Offers {
     }
 
     /// This node has signed what [`Offers::next_offer`] returned.
-    pub fn note_signed(&mut self, offer: &Offer) {
+    pub(crate) fn note_signed(&mut self, offer: &Offer) {
         if let (Some(first), Some(signature)) = (offer.inputs.first(), offer.signature) {
             self.signed.insert(first.id, (offer.inputs.len(), signature));
         }
@@ -405,7 +405,7 @@ impl Offers {
 
     /// Whether exactly these inputs are on offer with exactly this signature. Every other node would then accept them, too.
     #[must_use]
-    pub fn has_signed(&self, inputs: &[Input], signature: &Signature) -> bool {
+    pub(super) fn has_signed(&self, inputs: &[Input], signature: &Signature) -> bool {
         let Some(first) = inputs.first() else { return false };
         let place = self.numbered.partition_point(|input| input.id < first.id);
         self.signed.get(&first.id) == Some(&(inputs.len(), *signature))
@@ -414,7 +414,7 @@ impl Offers {
 
     /// The bytes of this frame, while it is numbered and not committed.
     #[must_use]
-    pub fn frame(&self, id: InputId) -> Option<&[u8]> {
+    pub(super) fn frame(&self, id: InputId) -> Option<&[u8]> {
         let place = self.numbered.binary_search_by_key(&id, |input| input.id).ok()?;
         match &self.numbered[place].payload {
             Payload::Frame { bytes, .. } => Some(bytes),
@@ -424,13 +424,13 @@ impl Offers {
 
     /// The oldest input on offer.
     #[must_use]
-    pub fn oldest(&self) -> Option<InputId> {
+    pub(super) fn oldest(&self) -> Option<InputId> {
         self.numbered.front().map(|input| input.id).filter(|_| self.offered > 0)
     }
 
     /// What was offered together with it.
     #[must_use]
-    pub fn oldest_offer(&self) -> Vec<Input> {
+    pub(crate) fn oldest_offer(&self) -> Vec<Input> {
         let end = self.ends.front().copied().unwrap_or_default();
         let first = self.numbered.iter().take_while(|input| input.id.sequence <= end);
         first.cloned().collect()
@@ -472,13 +472,13 @@ impl Offers {
 
     /// When to look again.
     #[must_use]
-    pub fn again_at(&self) -> Option<Mono> {
+    pub(crate) fn again_at(&self) -> Option<Mono> {
         (self.offered > 0).then_some(self.again_at)
     }
 
     /// Another node is the sequencer: when to make the next offer, so that one signature serves several inputs.
     #[must_use]
-    pub fn next_at(&self, now_mono: Mono) -> Mono {
+    pub(crate) fn next_at(&self, now_mono: Mono) -> Mono {
         let waits = self.offered == self.numbered.len() && self.len() > self.numbered.len();
         if self.offered > 0 && waits {
             now_mono.max(self.newest_at + self.offer_every_ns())

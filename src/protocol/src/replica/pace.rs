@@ -34,7 +34,7 @@ fn average(average: u64, sample: u64) -> u64 {
 
 /// The machine's speed and what it does.
 #[derive(Debug, Default)]
-pub struct Work {
+pub(super) struct Work {
     last: Option<Applied>,
     /// Instructions executed lately, and the nanoseconds that took.
     sampled: (u64, u64),
@@ -47,7 +47,7 @@ pub struct Work {
 
 impl Work {
     /// The executor finished an entry; `rate` is what grants are computed from (instructions a second).
-    pub fn note(&mut self, applied: Applied, rate: u64, now_mono: Mono) {
+    pub(super) fn note(&mut self, applied: Applied, rate: u64, now_mono: Mono) {
         self.last = Some(applied);
         if self
             .lowest
@@ -83,7 +83,7 @@ impl Work {
 
     /// Instructions a second while busy; 0: not known.
     #[must_use]
-    pub fn ticks_per_s(&self) -> u64 {
+    pub(super) fn ticks_per_s(&self) -> u64 {
         let (ticks, ns) = self.sampled;
         if ns < SAMPLE_NS {
             return 0;
@@ -93,44 +93,44 @@ impl Work {
 
     /// The lowest rate of the last hour, in instructions a second, or `rate` if that is lower.
     #[must_use]
-    pub fn lowest_rate(&self, rate: u64) -> u64 {
+    pub(crate) fn lowest_rate(&self, rate: u64) -> u64 {
         self.lowest.map_or(rate, |(lowest, _)| lowest.min(rate))
     }
 
     /// This node is the sequencer from now on. It assumes that the other nodes are as far as itself.
-    pub fn take_over(&mut self, now_mono: Mono) {
+    pub(super) fn take_over(&mut self, now_mono: Mono) {
         self.done_at = now_mono;
     }
 
     /// The guest's activity at the end of the last applied entry. If nothing is known yet, it counts as busy, because it is
     /// booting.
     #[must_use]
-    pub fn activity(&self) -> Activity {
+    pub(super) fn activity(&self) -> Activity {
         self.last.map_or(Activity::Busy, |last| last.activity)
     }
 
     /// [`Applied::gateway_pending`].
     #[must_use]
-    pub fn wants_entry(&self) -> bool {
+    pub(super) fn wants_entry(&self) -> bool {
         self.last.is_some_and(|last| last.gateway_pending)
     }
 
     /// Nanoseconds until all nodes have executed the entries that were applied here.
     #[must_use]
-    pub fn left_ns(&self, now_mono: Mono) -> u64 {
+    pub(super) fn left_ns(&self, now_mono: Mono) -> u64 {
         self.done_at.since(now_mono)
     }
 }
 
 /// How long appends take.
 #[derive(Debug, Default)]
-pub struct Latency {
+pub(super) struct Latency {
     average_ns: u64,
 }
 
 impl Latency {
     /// An append took this long.
-    pub fn note(&mut self, ns: u64) {
+    pub(super) fn note(&mut self, ns: u64) {
         // Grants follow the average, so one stall of a disk would make many later inputs wait.
         let most_ns = if self.average_ns == 0 {
             u64::MAX
@@ -142,7 +142,7 @@ impl Latency {
 
     /// Moving average in nanoseconds; 0: none yet.
     #[must_use]
-    pub fn average_ns(&self) -> u64 {
+    pub(crate) fn average_ns(&self) -> u64 {
         self.average_ns
     }
 }
@@ -152,14 +152,14 @@ const BACKLOG_ENTRIES: usize = 1024;
 
 /// Grants given out in a term: tells from the index a node has applied how many instructions it still has to execute.
 #[derive(Debug, Default)]
-pub struct Backlog {
+pub(super) struct Backlog {
     /// Index of an entry, and instructions granted up to and with it.
     granted: VecDeque<(Index, u64)>,
 }
 
 impl Backlog {
     /// The entry at `index` is committed and grants `ticks`.
-    pub fn note(&mut self, index: Index, ticks: u64) {
+    pub(super) fn note(&mut self, index: Index, ticks: u64) {
         if self.granted.len() == BACKLOG_ENTRIES {
             self.granted.pop_front();
         }
@@ -169,7 +169,7 @@ impl Backlog {
 
     /// Instructions granted after the entry at `applied`, as far back as is remembered.
     #[must_use]
-    pub fn after(&self, applied: Index) -> u64 {
+    pub(super) fn after(&self, applied: Index) -> u64 {
         let total = self.granted.back().map_or(0, |(_, total)| *total);
         let known = self.granted.partition_point(|(index, _)| *index <= applied);
         let executed = known.checked_sub(1).and_then(|place| self.granted.get(place));
@@ -186,7 +186,7 @@ const SHARES: [u64; 3] = [500, 950, 1_300];
 /// all nodes would sometimes wait for work. So the part is adjusted by how far the nodes are really behind, which shows
 /// whether they have too much or too little work.
 #[derive(Debug, Clone, Copy)]
-pub struct Share(u64);
+pub(super) struct Share(u64);
 
 impl Default for Share {
     fn default() -> Share {
@@ -197,13 +197,13 @@ impl Default for Share {
 impl Share {
     /// Thousandths of the slowest speed.
     #[must_use]
-    pub fn permille(self) -> u64 {
+    pub(crate) fn permille(self) -> u64 {
         self.0
     }
 
     /// A node is `behind_ns` behind the log while a grant takes `grant_ns`. One that runs its last grant will soon
     /// wait; one with more than three has too much.
-    pub fn note(&mut self, behind_ns: u64, grant_ns: u64) {
+    pub(super) fn note(&mut self, behind_ns: u64, grant_ns: u64) {
         self.0 = if behind_ns <= grant_ns + grant_ns / 2 {
             self.0 + self.0 / 50
         } else if behind_ns > 3 * grant_ns {

@@ -32,12 +32,12 @@ const LATE_NS: u64 = 20_000_000;
 /// For the same reason all entries under way let at most so many nanoseconds pass: less than a retransmission timer.
 const PASSES_NS_MAX: u64 = 150_000_000;
 /// A long entry does not wait for the append before it: the database works on one while its disk and its standbys take the other.
-pub const BULK_DEPTH: u8 = 2;
-pub const BULK_BYTES_MIN: usize = 256 << 10;
+pub(crate) const BULK_DEPTH: u8 = 2;
+pub(crate) const BULK_BYTES_MIN: usize = 256 << 10;
 
 /// How many appends should be under way when the fastest take `shortest_ns`. Few values, because each needs a session.
 #[must_use]
-pub fn depth(shortest_ns: u64, apart: &Apart) -> u8 {
+pub(super) fn depth(shortest_ns: u64, apart: &Apart) -> u8 {
     let wanted = match shortest_ns {
         ..CLOSE_NS => 1,
         _ => u8::try_from((shortest_ns / BETWEEN_NS).next_power_of_two()).unwrap_or(APPENDS_MAX),
@@ -47,7 +47,7 @@ pub fn depth(shortest_ns: u64, apart: &Apart) -> u8 {
 
 /// An entry that is built and not committed yet.
 #[derive(Debug)]
-pub struct Pending {
+pub(super) struct Pending {
     /// The entry.
     pub entry: Arc<Entry>,
     /// The same, as the row to append.
@@ -67,7 +67,7 @@ pub struct Pending {
 
 /// How far the append of a row is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum State {
+pub(super) enum State {
     /// The store is to be asked then.
     Due(Mono),
     /// It was asked, with this tag.
@@ -79,7 +79,7 @@ pub enum State {
 impl Pending {
     /// To be asked at once.
     #[must_use]
-    pub fn new(entry: Entry, now_mono: Mono) -> Pending {
+    pub(super) fn new(entry: Entry, now_mono: Mono) -> Pending {
         Pending {
             row: entry.to_new_row(),
             entry: Arc::new(entry),
@@ -93,7 +93,7 @@ impl Pending {
     }
 
     /// The store could not say.
-    pub fn doubt(&mut self, now_mono: Mono) {
+    pub(super) fn doubt(&mut self, now_mono: Mono) {
         self.in_doubt = true;
         self.state = State::Due(now_mono + self.pause_ns);
         self.pause_ns = (self.pause_ns * 2).min(REPEAT_NS.1);
@@ -102,7 +102,7 @@ impl Pending {
 
 /// See the module's documentation.
 #[derive(Debug, Default)]
-pub struct Pipeline {
+pub(super) struct Pipeline {
     pending: VecDeque<Pending>,
     distance: Distance,
     /// The roll after an entry that is not committed yet, while there are such entries.
@@ -112,44 +112,44 @@ pub struct Pipeline {
 impl Pipeline {
     /// How many entries are under way.
     #[must_use]
-    pub fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.pending.len()
     }
 
     /// The one that was built last.
     #[must_use]
-    pub fn newest(&self) -> Option<&Entry> {
+    pub(super) fn newest(&self) -> Option<&Entry> {
         self.pending.back().map(|pending| &*pending.entry)
     }
 
     /// All of them, oldest first.
-    pub fn pending_mut(&mut self) -> &mut [Pending] {
+    pub(crate) fn pending_mut(&mut self) -> &mut [Pending] {
         self.pending.make_contiguous()
     }
 
     /// Since when the oldest one waits.
     #[must_use]
-    pub fn waits_since(&self) -> Option<Mono> {
+    pub(crate) fn waits_since(&self) -> Option<Mono> {
         self.pending.front().map(|pending| pending.since)
     }
 
     /// The instructions that they grant, with the repeats that are certain.
     #[must_use]
-    pub fn ticks(&self) -> u64 {
+    pub(super) fn ticks(&self) -> u64 {
         let ticks = |pending: &Pending| pending.entry.grant.ticks * (1 + u64::from(pending.horizon));
         self.pending.iter().map(ticks).sum()
     }
 
     /// Whether one of them brings the guest something.
     #[must_use]
-    pub fn has_guest_input(&self) -> bool {
+    pub(crate) fn has_guest_input(&self) -> bool {
         let mut inputs = self.pending.iter().flat_map(|pending| &pending.entry.inputs);
         inputs.any(|input| input.payload.is_for_guest())
     }
 
     /// How far the database is.
     #[must_use]
-    pub fn distance(&self) -> &Distance {
+    pub(super) fn distance(&self) -> &Distance {
         &self.distance
     }
 
@@ -158,7 +158,7 @@ impl Pipeline {
     /// The pause grows with the number under way. So a single input leaves at once, and a stream of them never uses all places up
     /// just before the next one comes.
     #[must_use]
-    pub fn room_at(&self, depth: u8, append_ns: u64, now_mono: Mono) -> Option<Mono> {
+    pub(super) fn room_at(&self, depth: u8, append_ns: u64, now_mono: Mono) -> Option<Mono> {
         let (Some(oldest), Some(newest)) = (self.pending.front(), self.pending.back()) else {
             return Some(now_mono);
         };
@@ -169,7 +169,7 @@ impl Pipeline {
 
     /// How far the next entry may let agreed time pass, if what is certain ends at `certain`, and what was built at `built`.
     #[must_use]
-    pub fn until_max(&self, certain: AgreedTime, built: AgreedTime) -> AgreedTime {
+    pub(crate) fn until_max(&self, certain: AgreedTime, built: AgreedTime) -> AgreedTime {
         match self.newest() {
             None => AgreedTime(u64::MAX),
             Some(_) => AgreedTime(certain.0.saturating_add(PASSES_NS_MAX)).max(built),
@@ -179,13 +179,13 @@ impl Pipeline {
     /// How long before a busy guest needs a grant its append must begin, in nanoseconds: what appends take, and a quarter more for
     /// late ones. With only one under way, grants are long enough for that themselves.
     #[must_use]
-    pub fn early_ns(depth: u8, append_ns: u64) -> u64 {
+    pub(crate) fn early_ns(depth: u8, append_ns: u64) -> u64 {
         if depth > 1 { append_ns + append_ns / 4 } else { 0 }
     }
 
     /// Whether there is a split after the entries under way: the next one must then let no time pass. `cluster_state` is that of `end`, the
     /// newest committed entry.
-    pub fn ends_in_split(&mut self, end: Index, cluster_state: &ClusterState) -> bool {
+    pub(crate) fn ends_in_split(&mut self, end: Index, cluster_state: &ClusterState) -> bool {
         if self.newest().is_none_or(|newest| newest.index <= end) {
             self.foreseen = None;
             return cluster_state.split().is_some();
@@ -202,18 +202,18 @@ impl Pipeline {
     }
 
     /// Adds the next entry.
-    pub fn push(&mut self, pending: Pending) {
+    pub(super) fn push(&mut self, pending: Pending) {
         self.pending.push_back(pending);
     }
 
     /// The store took a row of `bytes` after `took_ns`.
-    pub fn note(&mut self, bytes: usize, took_ns: u64, now_mono: Mono) {
+    pub(super) fn note(&mut self, bytes: usize, took_ns: u64, now_mono: Mono) {
         let writing_ns = WRITES_BYTE_NS * bytes as u64;
         self.distance.note(took_ns.saturating_sub(writing_ns), now_mono);
     }
 
     /// Takes the oldest entry out if it is committed, with the time of the request that showed it.
-    pub fn pop_committed(&mut self) -> Option<(Pending, Mono)> {
+    pub(crate) fn pop_committed(&mut self) -> Option<(Pending, Mono)> {
         let State::Stored(asked_at) = self.pending.front()?.state else {
             return None;
         };

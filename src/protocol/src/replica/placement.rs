@@ -30,7 +30,7 @@ const FORGOTTEN_NS: u64 = 86_400_000_000_000;
 /// Whether a node whose writes take `one_us` is clearly faster than one with `other_us`: by a third, and by more than the noise of a
 /// busy host.
 #[must_use]
-pub fn is_faster(one_us: Option<u32>, other_us: Option<u32>) -> bool {
+pub(crate) fn is_faster(one_us: Option<u32>, other_us: Option<u32>) -> bool {
     let clearly = |(one, other): (u64, u64)| 3 * one <= 2 * other && one + CLOSE_NS / 1000 <= other;
     one_us.map(u64::from).zip(other_us.map(u64::from)).is_some_and(clearly)
 }
@@ -56,7 +56,7 @@ impl Writes {
 
 /// A sequencer's search for its nominee.
 #[derive(Debug, Default)]
-pub struct Nomination {
+pub(super) struct Nomination {
     /// The nodes that are clearly faster, and since when.
     faster: BTreeMap<NodeId, Mono>,
     /// Who is to take over, and since when.
@@ -83,17 +83,17 @@ pub(super) struct Locality {
 
 impl Locality {
     /// A heartbeat took `took_ns`.
-    pub fn note_write(&mut self, took_ns: u64) {
+    pub(crate) fn note_write(&mut self, took_ns: u64) {
         self.writes.note(took_ns);
     }
 
     /// How long a write to the database takes this node, in microseconds; `None`: not known yet.
-    pub fn write_us(&self) -> Option<u32> {
+    pub(super) fn write_us(&self) -> Option<u32> {
         self.writes.shortest_us()
     }
 
     /// This node's part of its status.
-    pub fn placement(&self, role: &RoleState) -> Placement {
+    pub(super) fn placement(&self, role: &RoleState) -> Placement {
         Placement {
             write_us: self.write_us(),
             nominee: nominee(role),
@@ -103,7 +103,7 @@ impl Locality {
 
     /// As the sequencer: name a nominee when one has been clearly faster for long enough. While clients are active it waits twice
     /// as long, for a moment in which nobody would notice.
-    pub fn look_for_nominee(&mut self, context: Context<'_>, role: &mut RoleState, censorship: &Censorship) {
+    pub(crate) fn look_for_nominee(&mut self, context: Context<'_>, role: &mut RoleState, censorship: &Censorship) {
         let (now, lease_ns) = (context.now, context.lease_ns());
         let Some(move_after) = context.settings.apart.move_after else {
             return;

@@ -22,31 +22,31 @@ struct NodeQueue {
 
 /// The lanes that hold something, whose turn it is first. There are no more than nodes, and each is bounded.
 #[derive(Debug, Default)]
-pub struct Queue(VecDeque<NodeQueue>);
+pub(super) struct Queue(VecDeque<NodeQueue>);
 
 impl Queue {
     /// Nothing waits.
     #[must_use]
-    pub fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// Of all that waits.
     #[must_use]
-    pub fn bytes(&self) -> usize {
+    pub(super) fn bytes(&self) -> usize {
         self.0.iter().map(|of_node| of_node.bytes).sum()
     }
 
     /// Whether there is room. There always is for what a node has on offer, unless inputs of its previous process still
     /// wait.
     #[must_use]
-    pub fn has_room(&self, origin: NodeId, offer: &Offer) -> bool {
+    pub(super) fn has_room(&self, origin: NodeId, offer: &Offer) -> bool {
         let of_node = self.0.iter().find(|of_node| of_node.origin == origin);
         of_node.map_or(0, |of_node| of_node.bytes) + offer.encoded_bytes_max() <= ON_OFFER_BYTES_MAX
     }
 
     /// Add the next offer of its node.
-    pub fn push(&mut self, origin: NodeId, offer: Offer) {
+    pub(super) fn push(&mut self, origin: NodeId, offer: Offer) {
         let position = self.0.iter().position(|of_node| of_node.origin == origin);
         let position = position.unwrap_or_else(|| {
             self.0.push_back(NodeQueue {
@@ -64,7 +64,7 @@ impl Queue {
     }
 
     /// Take the next offer, if that is wanted.
-    pub fn pop_if(&mut self, wanted: impl FnOnce(&Offer) -> bool) -> Option<Offer> {
+    pub(super) fn pop_if(&mut self, wanted: impl FnOnce(&Offer) -> bool) -> Option<Offer> {
         let position = self.0.iter().position(|of_node| of_node.control > 0).unwrap_or(0);
         let of_node = self.0.get_mut(position)?;
         let offer = of_node.offers.pop_front_if(|offer| wanted(offer))?;

@@ -41,26 +41,26 @@ pub(super) struct Reads {
 
 impl Reads {
     /// The earliest time of the next read of the log.
-    pub fn tail_at(&self) -> Mono {
+    pub(crate) fn tail_at(&self) -> Mono {
         self.tail_at
     }
 
     /// The log may be read again at once.
-    pub fn hurry_tail(&mut self, now: Mono) {
+    pub(crate) fn hurry_tail(&mut self, now: Mono) {
         self.tail_at = now;
     }
 
     /// The store showed less than is known to exist: the next read of the log waits a little.
-    pub fn pause_tail(&mut self, now: Mono) {
+    pub(crate) fn pause_tail(&mut self, now: Mono) {
         self.tail_at = now + HOLE_PAUSE_NS;
     }
 
-    pub fn tail_failed(&mut self, now: Mono) {
+    pub(crate) fn tail_failed(&mut self, now: Mono) {
         self.tail_at = now + FAILED_PAUSE_NS;
     }
 
     /// The next read of the log. `to_end`: a candidate looks for the end. `unproved`: the newest entry for which a vote waits.
-    pub fn ask_tail(&mut self, follower: &Follower, to_end: bool, unproved: Option<Index>) -> LogRequest {
+    pub(crate) fn ask_tail(&mut self, follower: &Follower, to_end: bool, unproved: Option<Index>) -> LogRequest {
         let (end, is_behind) = (follower.end().index, follower.wants_reading());
         // A candidate writes its barrier behind its own end, so it looks whether that is still there.
         self.tail_own = to_end.then_some(end).or(unproved.filter(|_| !is_behind));
@@ -75,7 +75,7 @@ impl Reads {
     }
 
     /// The store answered with `rows`. Returns whether they reach the end of the log; `None`: they lack the entry that had to come first.
-    pub fn tail_answered(&mut self, rows: &[Row], now: Mono) -> Option<bool> {
+    pub(crate) fn tail_answered(&mut self, rows: &[Row], now: Mono) -> Option<bool> {
         self.misses_own = self.tail_own.is_some() && rows.first().map(|row| row.index) != self.tail_own;
         if self.misses_own {
             self.pause_tail(now);
@@ -87,12 +87,12 @@ impl Reads {
     }
 
     /// Whether the last read lacked the entry that had to come first.
-    pub fn misses_own(&self) -> bool {
+    pub(crate) fn misses_own(&self) -> bool {
         self.misses_own
     }
 
     /// A peer spoke of a term that the store has not shown. Returns whether that is worth a read now.
-    pub fn doubt(&mut self, now: Mono) -> bool {
+    pub(super) fn doubt(&mut self, now: Mono) -> bool {
         let is_due = now.since(self.doubted_at) >= DOUBT_EVERY_NS;
         if is_due {
             self.doubted_at = now;
@@ -102,7 +102,7 @@ impl Reads {
     }
 
     /// When to read the lease: `every_ns` after the last time, or earlier if this node may challenge it at `challenge_at`.
-    pub fn watch_due(&self, now: Mono, every_ns: u64, challenge_at: Option<Mono>) -> Mono {
+    pub(crate) fn watch_due(&self, now: Mono, every_ns: u64, challenge_at: Option<Mono>) -> Mono {
         let due = self.watched_at.map_or(now, |at| {
             let regular = at + every_ns;
             challenge_at.map_or(regular, |challenge| challenge.max(at + WATCH_PAUSE_NS).min(regular))
@@ -110,30 +110,30 @@ impl Reads {
         due.max(self.watch_at)
     }
 
-    pub fn watch_asked(&mut self, now: Mono) {
+    pub(crate) fn watch_asked(&mut self, now: Mono) {
         self.watched_at = Some(now);
     }
 
-    pub fn watch_failed(&mut self, now: Mono) {
+    pub(crate) fn watch_failed(&mut self, now: Mono) {
         self.watch_at = now + FAILED_PAUSE_NS;
     }
 
     /// The next read of the lease must be asked later than `now`.
-    pub fn watch_after(&mut self, now: Mono) {
+    pub(crate) fn watch_after(&mut self, now: Mono) {
         self.watch_at = self.watch_at.max(now + 1);
     }
 
     /// A read has confirmed the log, so the regular read of the lease can wait.
-    pub fn postpone_watch(&mut self, now: Mono) {
+    pub(crate) fn postpone_watch(&mut self, now: Mono) {
         self.watched_at = self.watched_at.map(|_| now);
     }
 
-    pub fn has_forgotten_lease(&self) -> bool {
+    pub(crate) fn has_forgotten_lease(&self) -> bool {
         self.watched_at.is_none()
     }
 
     /// What was read of the lease is outdated: the next read is due at once.
-    pub fn forget_lease(&mut self) {
+    pub(crate) fn forget_lease(&mut self) {
         self.watched_at = None;
     }
 }

@@ -16,18 +16,18 @@ pub(super) enum RealTime {
 
 impl RealTime {
     /// Of several `clocks`, the first one after the log's end counts: a log knows how late it is at least. That end is at `logged_ns`.
-    pub fn of(clocks: &[i64], now: Now, logged_ns: i128) -> RealTime {
+    pub(super) fn of(clocks: &[i64], now: Now, logged_ns: i128) -> RealTime {
         let logged = logged_ns - i128::from(now.mono.0);
         let distance = |clock: &i128| (*clock < logged - 10 * i128::from(STEP_NS_MAX), clock.abs_diff(logged));
         let nearest = clocks.iter().copied().map(i128::from).min_by_key(distance);
         nearest.map_or(RealTime::Unknown(logged), RealTime::Known)
     }
 
-    pub fn is_known(&self) -> bool {
+    pub(super) fn is_known(&self) -> bool {
         !matches!(self, RealTime::Unknown(_))
     }
 
-    pub fn at(&self, now: Now) -> u64 {
+    pub(super) fn at(&self, now: Now) -> u64 {
         match self {
             RealTime::Own => now.wall,
             RealTime::Unknown(clock) | RealTime::Known(clock) => {

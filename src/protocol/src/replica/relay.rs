@@ -17,7 +17,7 @@ pub(super) struct Relay {
 
 impl Relay {
     /// What another node is asked to pass on, so that `message` reaches `to`.
-    pub fn wrap(&mut self, settings: &Settings, to: NodeId, message: &PeerMessage) -> PeerMessage {
+    pub(super) fn wrap(&mut self, settings: &Settings, to: NodeId, message: &PeerMessage) -> PeerMessage {
         self.sent += 1;
         let (from, at) = (settings.me, (settings.incarnation, self.sent));
         let message = postcard::to_stdvec(message).expect("numbers and bytes can be encoded");

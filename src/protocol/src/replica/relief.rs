@@ -31,7 +31,7 @@ pub(super) struct Relief(Option<(u32, Mono)>);
 
 impl Relief {
     /// Whether this node should take the lease of a sequencer that still works.
-    pub fn is_due(&self, context: Context<'_>) -> bool {
+    pub(super) fn is_due(&self, context: Context<'_>) -> bool {
         let Fitnesses { sick, sound, .. } = &context.peers.fitnesses;
         context.holder.newest().is_some_and(|(_, node)| sick.contains(&node))
             && sound.contains(&context.settings.me)
@@ -42,7 +42,7 @@ impl Relief {
                 .is_none_or(|(times, at)| context.now.since(at) >= REST_NS << times)
     }
 
-    pub fn note(&mut self, now: Mono) {
+    pub(super) fn note(&mut self, now: Mono) {
         let lately = self.0.filter(|(_, at)| now.since(*at) < FORGOTTEN_NS);
         self.0 = Some((lately.map_or(0, |(times, _)| DOUBLED_MAX.min(times + 1)), now));
     }

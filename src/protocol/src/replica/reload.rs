@@ -67,60 +67,60 @@ impl Claim {
 
 impl Kept {
     /// An earlier process of this node has run the entry at `index`.
-    pub fn note_ran(&mut self, index: Index, chain: Chain) {
+    pub(crate) fn note_ran(&mut self, index: Index, chain: Chain) {
         self.ran = Some((index, chain));
     }
 
     /// `node` says that it knows the log up to this entry.
-    pub fn hear(&mut self, node: NodeId, known: Index, readiness: Readiness, now: Mono) {
+    pub(super) fn hear(&mut self, node: NodeId, known: Index, readiness: Readiness, now: Mono) {
         let claim = self.claims.entry(node).or_default();
         (claim.known, claim.at) = (known, now);
         claim.is_confirmed = !matches!(readiness, Readiness::Unconfirmed | Readiness::DatabaseBehind);
     }
 
     /// The highest entry that this node knows or has run, if it knows the log up to `end`.
-    pub fn highest(&self, end: Index) -> Index {
+    pub(super) fn highest(&self, end: Index) -> Index {
         self.ran.map_or(end, |(ran, _)| ran.max(end))
     }
 
     /// Whether this node has run another entry in the place of `entry`.
-    pub fn ran_another(&self, entry: &Entry) -> bool {
+    pub(crate) fn ran_another(&self, entry: &Entry) -> bool {
         self.ran
             .is_some_and(|(index, chain)| index == entry.index && chain != entry.chain)
     }
 
     /// Whether the log was confirmed since this node last was outrun. What a peer has written again meanwhile is of the past.
-    pub fn is_current(&mut self, is_outrun: bool, confirmed_at: Option<Mono>, now: Mono) -> bool {
+    pub(super) fn is_current(&mut self, is_outrun: bool, confirmed_at: Option<Mono>, now: Mono) -> bool {
         self.outrun_at = self.outrun_at.max(is_outrun.then_some(now));
         confirmed_at > self.outrun_at
     }
 
     /// Whether the store's last answer lacked something.
-    pub fn is_lacking(&self) -> bool {
+    pub(crate) fn is_lacking(&self) -> bool {
         self.lacking.is_some()
     }
 
     /// Whether a barrier may follow the store's last entry, `end`.
-    pub fn allows_barrier(&mut self, end: Index, now: Mono) -> bool {
+    pub(crate) fn allows_barrier(&mut self, end: Index, now: Mono) -> bool {
         let claims = self.claims.values_mut();
         let is_held = claims.fold(false, |is_held, claim| is_held | claim.holds_back(end, now));
         !is_held && self.highest(end) == end
     }
 
     /// This node knows the log up to `end`.
-    pub fn reaches(&mut self, end: Index) {
+    pub(super) fn reaches(&mut self, end: Index) {
         for claim in self.claims.values_mut() {
             claim.holds.take_if(|(_, known)| end >= *known);
         }
     }
 
     /// The store is asked for its end.
-    pub fn asks(&mut self, known: Index) {
+    pub(super) fn asks(&mut self, known: Index) {
         self.known = self.highest(known);
     }
 
     /// Its answer. Whether entries that were known are gone.
-    pub fn answered(&mut self, head: Index, asked_at: Mono) -> bool {
+    pub(super) fn answered(&mut self, head: Index, asked_at: Mono) -> bool {
         if head >= self.known {
             self.lacking = None;
             return false;

@@ -18,7 +18,7 @@ const DRIFT_NS_MAX: u64 = 25_000_000;
 
 /// The open grant of the newest entry that was built.
 #[derive(Debug, Clone, Copy)]
-pub struct Repeating {
+pub(super) struct Repeating {
     pub open: OpenGrant,
     /// So many repeats are certain: the next entry of this term must not cut them.
     pub horizon: u8,
@@ -27,7 +27,7 @@ pub struct Repeating {
 impl Repeating {
     /// A later horizon that serves `purpose` as well as an entry without inputs would. `now`: of the agreed clock.
     #[must_use]
-    pub fn advance(&self, purpose: Purpose, outlook: &Outlook, now: AgreedTime) -> Option<u8> {
+    pub(super) fn advance(&self, purpose: Purpose, outlook: &Outlook, now: AgreedTime) -> Option<u8> {
         let horizon = match purpose {
             _ if outlook.wants_entry => return None,
             Purpose::Idle => self.open.repeats_by(after(now, outlook.lead_ns_max)),
@@ -52,7 +52,7 @@ impl Repeating {
     /// `until` of the next entry, which should be `wanted`. If a guest has work or inputs, no further repeat may come before them. So that
     /// entry is shorter than a repeat. Without inputs it then lets no time pass, and is not open, so that the entry after it can be longer.
     #[must_use]
-    pub fn cut(&self, wanted: AgreedTime, purpose: Purpose, has_inputs: bool) -> AgreedTime {
+    pub(super) fn cut(&self, wanted: AgreedTime, purpose: Purpose, has_inputs: bool) -> AgreedTime {
         if purpose != Purpose::Work || self.open.repeats_by(wanted) == self.horizon {
             return wanted;
         }
@@ -65,7 +65,7 @@ impl Repeating {
 
 /// The grant of an entry that is going to be open. `None`: the usual grant will do.
 #[must_use]
-pub fn open_grant(situation: &Situation, outlook: &Outlook) -> Option<Grant> {
+pub(super) fn open_grant(situation: &Situation, outlook: &Outlook) -> Option<Grant> {
     match (situation.purpose, outlook.activity) {
         _ if outlook.wants_entry => None,
         (Purpose::Work, Activity::Busy) => Some(busy_grant(situation, outlook)),

@@ -4,11 +4,11 @@ use super::{Action, LogRequest, Mono, Settings};
 use crate::log::{APPENDS_MAX, Term};
 
 /// Pause before a read is repeated that showed less than is known to exist: visibility lags behind a commit.
-pub const HOLE_PAUSE_NS: u64 = 10_000_000;
+pub(crate) const HOLE_PAUSE_NS: u64 = 10_000_000;
 
 /// Kinds of questions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Kind {
+pub(super) enum Kind {
     /// Rows of the log.
     Tail,
     /// The lease and the head.
@@ -35,7 +35,7 @@ impl Kind {
 
 /// A question.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Open {
+pub(super) struct Open {
     /// Its tag.
     pub tag: u64,
     /// Its kind.
@@ -46,7 +46,7 @@ pub struct Open {
 
 /// The open questions.
 #[derive(Debug)]
-pub struct Requests {
+pub(super) struct Requests {
     tags: u64,
     open: Vec<Open>,
     /// For how many appends at once the store has sessions.
@@ -60,7 +60,7 @@ pub struct Requests {
 impl Requests {
     /// None is open, and the store has one session.
     #[must_use]
-    pub fn new() -> Requests {
+    pub(super) fn new() -> Requests {
         Requests {
             tags: 0,
             open: Vec::new(),
@@ -72,29 +72,29 @@ impl Requests {
 
     /// For how many appends at once the store has sessions.
     #[must_use]
-    pub fn sessions(&self) -> u8 {
+    pub(super) fn sessions(&self) -> u8 {
         self.sessions
     }
 
     /// The store has sessions for `count` appends now.
-    pub fn set_sessions(&mut self, count: u8) {
+    pub(crate) fn set_sessions(&mut self, count: u8) {
         self.sessions = count.clamp(1, APPENDS_MAX);
     }
 
     /// Whether a session is free for another append.
     #[must_use]
-    pub fn may_append(&self) -> bool {
+    pub(crate) fn may_append(&self) -> bool {
         self.count(Kind::Append) < self.sessions.into()
     }
 
     /// The term of the last renewal of the lease, and when that was asked for.
     #[must_use]
-    pub fn last_renewal(&self) -> (Term, Mono) {
+    pub(crate) fn last_renewal(&self) -> (Term, Mono) {
         self.renewal
     }
 
     /// A name no other append has: of this node, this start of it, and this attempt.
-    pub fn append_id(&mut self, settings: &Settings) -> u128 {
+    pub(crate) fn append_id(&mut self, settings: &Settings) -> u128 {
         self.ids += 1;
         let mut hash = blake3::Hasher::new();
         hash.update(&settings.seed.to_le_bytes());
@@ -109,7 +109,7 @@ impl Requests {
 
     /// Whether one of this kind is open.
     #[must_use]
-    pub fn is_open(&self, kind: Kind) -> bool {
+    pub(super) fn is_open(&self, kind: Kind) -> bool {
         self.count(kind) > 0
     }
 
@@ -122,7 +122,7 @@ impl Requests {
     ///
     /// # Panics
     /// If too many of this kind are open.
-    pub fn ask(&mut self, request: LogRequest, now_mono: Mono, actions: &mut Vec<Action>) -> u64 {
+    pub(super) fn ask(&mut self, request: LogRequest, now_mono: Mono, actions: &mut Vec<Action>) -> u64 {
         let kind = Kind::of(&request);
         let most = if kind == Kind::Append { APPENDS_MAX } else { 1 };
         assert!(self.count(kind) < most.into(), "too many questions of kind {kind:?}");
@@ -141,7 +141,7 @@ impl Requests {
     }
 
     /// The answer to `tag` came: the question, unless it was answered before.
-    pub fn answered(&mut self, tag: u64) -> Option<Open> {
+    pub(super) fn answered(&mut self, tag: u64) -> Option<Open> {
         let position = self.open.iter().position(|open| open.tag == tag)?;
         Some(self.open.swap_remove(position))
     }

@@ -26,7 +26,7 @@ const LEASE_PAUSE_NS: u64 = 20_000_000;
 
 /// The role of this node, with all data that belongs to the role.
 #[derive(Debug)]
-pub enum RoleState {
+pub(super) enum RoleState {
     /// It follows.
     Follower,
     /// It asks for the lease.
@@ -56,7 +56,7 @@ pub enum RoleState {
 
 /// A sequencer's own.
 #[derive(Debug)]
-pub struct SequencerState {
+pub(super) struct SequencerState {
     /// Its term.
     pub reign: Reign,
     /// The queue and the appends under way.
@@ -75,7 +75,7 @@ pub struct SequencerState {
 
 /// A term this node holds.
 #[derive(Debug, Clone, Copy)]
-pub struct Reign {
+pub(super) struct Reign {
     /// The term.
     pub term: Term,
     /// Start of the newest request whose answer proved that the term was this node's.
@@ -89,7 +89,7 @@ pub struct Reign {
 impl Reign {
     /// Whether the store confirmed it within the lease.
     #[must_use]
-    pub fn holds(&self, now_mono: Mono, lease_ns: u64) -> bool {
+    pub(super) fn holds(&self, now_mono: Mono, lease_ns: u64) -> bool {
         now_mono.since(self.confirmed_at) <= lease_ns
     }
 
@@ -105,7 +105,7 @@ impl Reign {
 impl RoleState {
     /// The term held, if one is.
     #[must_use]
-    pub fn reign(&self) -> Option<&Reign> {
+    pub(super) fn reign(&self) -> Option<&Reign> {
         match self {
             RoleState::Follower | RoleState::Taking { .. } => None,
             RoleState::Reading { reign, .. } | RoleState::Barrier { reign, .. } => Some(reign),
@@ -115,7 +115,7 @@ impl RoleState {
 
     /// The term in which this node appends.
     #[must_use]
-    pub fn sequencing_term(&self) -> Option<Term> {
+    pub(crate) fn sequencing_term(&self) -> Option<Term> {
         match self {
             RoleState::Sequencer(own) => Some(own.reign.term),
             _ => None,
@@ -125,7 +125,7 @@ impl RoleState {
     /// The term this node sequences in, while the store confirms it. To say so without that would keep the others from
     /// taking over from a sequencer that they can reach and the store cannot.
     #[must_use]
-    pub fn upheld_term(&self, now_mono: Mono, lease_ns: u64) -> Option<Term> {
+    pub(crate) fn upheld_term(&self, now_mono: Mono, lease_ns: u64) -> Option<Term> {
         match self {
             RoleState::Sequencer(own) if own.reign.holds(now_mono, lease_ns) => Some(own.reign.term),
             _ => None,

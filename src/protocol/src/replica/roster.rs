@@ -19,7 +19,13 @@ pub(super) struct Roster {
 impl Roster {
     /// As a sequencer: put the ready nodes into the log when they are not those the log says. A new sequencer does so anyway: that
     /// makes it the speaker, long before a silent predecessor leaves the membership.
-    pub fn propose(&mut self, context: Context<'_>, is_sequencer: bool, offers: &mut Offers, schedule: &mut Schedule) {
+    pub(super) fn propose(
+        &mut self,
+        context: Context<'_>,
+        is_sequencer: bool,
+        offers: &mut Offers,
+        schedule: &mut Schedule,
+    ) {
         let now = context.now;
         if context.cluster_state().split().is_none() {
             self.split_at = None;
@@ -46,7 +52,7 @@ impl Roster {
     }
 
     /// What the log should say of the nodes, as this one sees them.
-    pub fn membership(&self, context: Context<'_>) -> Payload {
+    pub(super) fn membership(&self, context: Context<'_>) -> Payload {
         let ready = self.ready(context);
         let in_office = |node: &NodeId| !ready.contains(node) && !context.cluster_state().is_evicted(*node);
         let mut silent_nodes = context.peers.voting(context.now);

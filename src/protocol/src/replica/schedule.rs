@@ -11,33 +11,33 @@ pub(super) struct Schedule {
 
 impl Schedule {
     /// The first tick is due at once.
-    pub fn new() -> Schedule {
+    pub(super) fn new() -> Schedule {
         Schedule {
             deadline: Some(Mono::default()),
             halted: false,
         }
     }
 
-    pub fn deadline(&self) -> Option<Mono> {
+    pub(super) fn deadline(&self) -> Option<Mono> {
         self.deadline
     }
 
     /// Asks for a tick at `at` or before.
-    pub fn wake(&mut self, at: Mono) {
+    pub(super) fn wake(&mut self, at: Mono) {
         self.deadline = Some(self.deadline.map_or(at, |deadline| deadline.min(at)));
     }
 
     /// Forgets the deadline. The parts ask again after every event.
-    pub fn clear(&mut self) {
+    pub(super) fn clear(&mut self) {
         self.deadline = None;
     }
 
     /// The replica handles no further event.
-    pub fn halt(&mut self) {
+    pub(super) fn halt(&mut self) {
         self.halted = true;
     }
 
-    pub fn is_halted(&self) -> bool {
+    pub(crate) fn is_halted(&self) -> bool {
         self.halted
     }
 }

@@ -27,7 +27,7 @@ const IDLE_NS_MAX: u64 = 95_000_000;
 
 /// The data for the decision about the next entry.
 #[derive(Debug, Clone, Copy)]
-pub struct Outlook {
+pub(super) struct Outlook {
     /// Now.
     pub now: Now,
     /// Agreed time at the end of the last entry that was built, and of its repeats within the horizon.
@@ -88,7 +88,7 @@ impl Outlook {
 
 /// When the next entry is due.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Due {
+pub(super) enum Due {
     /// Now, for this.
     Now(Purpose),
     /// At this time.
@@ -99,7 +99,7 @@ pub enum Due {
 
 /// A node in its term.
 #[derive(Debug)]
-pub struct Sequencer {
+pub(super) struct Sequencer {
     me: NodeId,
     pub clock: AgreedClock,
     /// When an entry got real time last.
@@ -128,7 +128,7 @@ pub struct Sequencer {
 impl Sequencer {
     /// After the `barrier` is committed. `cluster_state` is that before it.
     #[must_use]
-    pub fn new(
+    pub(super) fn new(
         me: NodeId,
         (cluster_state, barrier): (&ClusterState, &Entry),
         clock: AgreedClock,
@@ -157,7 +157,7 @@ impl Sequencer {
 
     /// Queues an offer of `origin` if its inputs are the next ones of that node, and `is_signed` says that they are its own.
     /// That is asked last, because it takes long.
-    pub fn enqueue(&mut self, origin: NodeId, offer: Offer, is_signed: impl FnOnce(&Offer) -> bool) {
+    pub(crate) fn enqueue(&mut self, origin: NodeId, offer: Offer, is_signed: impl FnOnce(&Offer) -> bool) {
         let inputs = &offer.inputs;
         let is_next = inputs
             .first()
@@ -185,7 +185,7 @@ impl Sequencer {
 
     /// The real-time value that should be added to the log, if the current one (`says_ns` ahead) is outdated.
     #[must_use]
-    pub fn real_time(&self, says_ns: i64, now_mono: Mono) -> Option<Payload> {
+    pub(crate) fn real_time(&self, says_ns: i64, now_mono: Mono) -> Option<Payload> {
         let ahead_ns = self.clock.ahead_ns();
         let is_due = now_mono.since(self.real_time_at) >= REAL_TIME_EVERY_NS;
         (is_due && ahead_ns.abs_diff(says_ns) > REAL_TIME_OFF_NS).then_some(Payload::RealTime { ahead_ns })
@@ -193,19 +193,19 @@ impl Sequencer {
 
     /// Of the inputs that no entry has yet.
     #[must_use]
-    pub fn waiting_bytes(&self) -> usize {
+    pub(super) fn waiting_bytes(&self) -> usize {
         self.queue.bytes()
     }
 
     /// Whether an input waits that makes an entry due.
     #[must_use]
-    pub fn has_urgent(&self) -> bool {
+    pub(crate) fn has_urgent(&self) -> bool {
         self.queue_urgent > 0
     }
 
     /// Nothing came in for the guest lately.
     #[must_use]
-    pub fn is_quiet(&self, now_mono: Mono) -> bool {
+    pub(super) fn is_quiet(&self, now_mono: Mono) -> bool {
         self.queue_urgent == 0 && now_mono.since(self.stretch.input_at) > grants::QUIET_NS
     }
 
@@ -220,7 +220,7 @@ impl Sequencer {
     }
 
     /// When the next entry is due, if the pipeline has room (rule 4 of ARCHITECTURE.md).
-    pub fn due(&mut self, outlook: &Outlook) -> Due {
+    pub(super) fn due(&mut self, outlook: &Outlook) -> Due {
         let Outlook {
             now,
             ahead_entries,
@@ -280,13 +280,13 @@ impl Sequencer {
 
     /// The grant of the newest entry that was built, if it is open.
     #[must_use]
-    pub fn repeating(&self) -> Option<Repeating> {
+    pub(crate) fn repeating(&self) -> Option<Repeating> {
         let (open, horizon) = (self.quiet?.open()?, self.horizon);
         Some(Repeating { open, horizon })
     }
 
     /// A horizon that makes the entry needless which is due for `purpose`.
-    pub fn next_horizon(&mut self, purpose: Purpose, outlook: &Outlook) -> Option<u8> {
+    pub(crate) fn next_horizon(&mut self, purpose: Purpose, outlook: &Outlook) -> Option<u8> {
         let repeating = self
             .repeating()
             .filter(|_| outlook.has_horizons && !self.has_urgent())?;
@@ -295,7 +295,7 @@ impl Sequencer {
     }
 
     /// No entry of this term will cut so many `repeats` of the newest one. Returns whether that entry is committed.
-    pub fn advance_horizon(&mut self, repeats: u8) -> bool {
+    pub(crate) fn advance_horizon(&mut self, repeats: u8) -> bool {
         self.horizon = repeats;
         let newest = self.pipeline.pending_mut().last_mut();
         newest.map(|pending| pending.horizon = repeats).is_none()
@@ -305,7 +305,7 @@ impl Sequencer {
     /// and returns it with the signatures of other nodes' offers.
     /// This node's membership inputs get the contents of `membership`, and its real time is read now: what it wrote when it
     /// offered them may be outdated.
-    pub fn build(
+    pub(super) fn build(
         &mut self,
         (end, term, id): (&Entry, Term, u128),
         purpose: Purpose,

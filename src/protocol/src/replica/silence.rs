@@ -19,7 +19,7 @@ const HALVED_AFTER_NS: u64 = 300_000_000_000;
 
 /// The learned limit.
 #[derive(Debug, Clone, Copy)]
-pub struct Silence {
+pub(super) struct Silence {
     longest_ns: u64,
     /// When that was.
     at: Mono,
@@ -36,7 +36,7 @@ impl Default for Silence {
 
 impl Silence {
     /// A silence of `silent_ns` ended now.
-    pub fn ended(&mut self, silent_ns: u64, now_mono: Mono) {
+    pub(super) fn ended(&mut self, silent_ns: u64, now_mono: Mono) {
         if silent_ns >= self.longest_ns(now_mono) {
             (self.longest_ns, self.at) = (silent_ns, now_mono);
         }
@@ -44,7 +44,7 @@ impl Silence {
 
     /// How long the next one may be, at most `limit_ns`.
     #[must_use]
-    pub fn time_limit_ns(&self, now_mono: Mono, limit_ns: u64) -> u64 {
+    pub(super) fn time_limit_ns(&self, now_mono: Mono, limit_ns: u64) -> u64 {
         (TIMES * self.longest_ns(now_mono)).max(LEAST_NS).min(limit_ns)
     }
 

@@ -16,14 +16,14 @@ const LATELY_NS: u64 = 1_000_000_000;
 const DOWNLOAD_NS: u64 = 250_000_000;
 
 /// Whether `packet` is a TCP segment that only acknowledges. That is no message: a transfer through a router would give way to its own.
-pub fn is_bare_ack(packet: &[u8]) -> bool {
+pub(crate) fn is_bare_ack(packet: &[u8]) -> bool {
     let transport = SlicedPacket::from_ip(packet).ok().and_then(|packet| packet.transport);
     matches!(transport, Some(TransportSlice::Tcp(tcp)) if tcp.ack() && !tcp.syn() && tcp.payload().is_empty())
 }
 
 /// The flows that were in the log lately, by [`flow_of`](super::flow_of), which has few values.
 #[derive(Debug, Default)]
-pub struct Sparse {
+pub(super) struct Sparse {
     /// When each flow had a large frame last, and when any had.
     bulk_at: BTreeMap<u64, Mono>,
     any_bulk_at: Option<Mono>,
@@ -36,7 +36,7 @@ pub struct Sparse {
 
 impl Sparse {
     /// A frame of `flow` is committed, and is no bare acknowledgement.
-    pub fn note(&mut self, flow: u64, is_large: bool, now: Mono) {
+    pub(super) fn note(&mut self, flow: u64, is_large: bool, now: Mono) {
         self.other_at = now;
         if is_large {
             self.bulk_at.insert(flow, now);
@@ -58,13 +58,13 @@ impl Sparse {
 
     /// Whether a bulk transfer goes on.
     #[must_use]
-    pub fn has_bulk(&self, now: Mono) -> bool {
+    pub(crate) fn has_bulk(&self, now: Mono) -> bool {
         self.any_bulk_at.is_some_and(|at| now.since(at) < LATELY_NS)
     }
 
     /// Whether a sparse flow is likely to send again.
     #[must_use]
-    pub fn is_active(&self, now: Mono) -> bool {
+    pub(crate) fn is_active(&self, now: Mono) -> bool {
         self.last.is_some_and(|(_, at)| now.since(at) < LATELY_NS)
     }
 }

@@ -6,7 +6,7 @@ use super::{Mono, Placement, Readiness};
 use crate::log::{NodeId, Term};
 
 /// Every node tells every other how it is this often, in nanoseconds.
-pub const STATUS_EVERY_NS: u64 = 100_000_000;
+pub(crate) const STATUS_EVERY_NS: u64 = 100_000_000;
 /// A sequencer does so more often: its peers take over when they do not hear it.
 const SEQUENCER_EVERY_NS: u64 = 30_000_000;
 
@@ -30,7 +30,7 @@ pub(super) struct Reports {
 
 impl Reports {
     /// Whether a status that says `said` is to be sent now: it has changed, or the last one is old. If so, it counts as sent.
-    pub fn take_due(&mut self, said: &Said, now: Mono, schedule: &mut Schedule) -> bool {
+    pub(super) fn take_due(&mut self, said: &Said, now: Mono, schedule: &mut Schedule) -> bool {
         let is_due = self.sent.as_ref() != Some(said) || now >= self.next_at;
         if is_due {
             self.sent = Some(said.clone());

@@ -15,7 +15,7 @@ const VOTES_MAX: usize = 64;
 
 /// See the module's documentation.
 #[derive(Debug, Default)]
-pub struct Stored {
+pub(super) struct Stored {
     /// The newest entry that the store has as this node has it.
     up_to: Index,
     /// The store has removed the entries before this one.
@@ -27,28 +27,28 @@ pub struct Stored {
 
 impl Stored {
     /// The store showed its last entry.
-    pub fn shows(&mut self, head: Head) {
+    pub(super) fn shows(&mut self, head: Head) {
         self.shown = Some(head);
     }
 
     /// The store has the entry at `index`, and those before it, as this node has them.
-    pub fn has(&mut self, index: Index) {
+    pub(super) fn has(&mut self, index: Index) {
         self.up_to = self.up_to.max(index);
     }
 
     /// The store has removed the entries before `oldest`, whose chain hash proves them just as well.
-    pub fn begins_at(&mut self, oldest: Index) {
+    pub(super) fn begins_at(&mut self, oldest: Index) {
         self.oldest = oldest;
     }
 
     /// The entry that the store must show for all votes that wait.
     #[must_use]
-    pub fn unproved(&self) -> Option<Index> {
+    pub(super) fn unproved(&self) -> Option<Index> {
         self.votes.back().map(|(index, _)| self.oldest.max(*index))
     }
 
     /// Returns an input that may be offered now. A vote on entries that the store has not shown yet is kept until it has.
-    pub fn pass(&mut self, payload: Payload) -> Option<Payload> {
+    pub(super) fn pass(&mut self, payload: Payload) -> Option<Payload> {
         match payload {
             Payload::Digest { index, .. } if index > self.up_to => {
                 if self.votes.len() == VOTES_MAX {
@@ -65,7 +65,7 @@ impl Stored {
     ///
     /// # Errors
     /// The two differ at this index.
-    pub fn compare(&mut self, follower: &Follower, offers: &mut Offers) -> Result<(), Index> {
+    pub(super) fn compare(&mut self, follower: &Follower, offers: &mut Offers) -> Result<(), Index> {
         if let Some(head) = self.shown.take_if(|head| head.index <= follower.end().index)
             && follower.is_known(&head) == Some(false)
         {

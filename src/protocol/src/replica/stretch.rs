@@ -18,7 +18,7 @@ const EARLY_NS: u64 = 4_000_000;
 
 /// Whether the guest keeps its speed.
 #[derive(Debug, Default)]
-pub struct Steadiness {
+pub(super) struct Steadiness {
     average: u64,
     since: Mono,
     /// When the executor finished an entry last.
@@ -27,7 +27,7 @@ pub struct Steadiness {
 
 impl Steadiness {
     /// The guest runs so many instructions a second; 0: it waits.
-    pub fn note(&mut self, speed: u64, now: Mono) {
+    pub(super) fn note(&mut self, speed: u64, now: Mono) {
         if speed.abs_diff(self.average) >= self.average / STEADY_DIVISOR {
             (self.average, self.since) = (speed, now);
         }
@@ -35,7 +35,7 @@ impl Steadiness {
     }
 
     /// 0: it is not steady.
-    pub fn speed(&self) -> u64 {
+    pub(super) fn speed(&self) -> u64 {
         if self.applied_at.since(self.since) >= STEADY_NS {
             self.average
         } else {
@@ -46,7 +46,7 @@ impl Steadiness {
 
 /// What a sequencer remembers for this.
 #[derive(Debug)]
-pub struct Stretch {
+pub(super) struct Stretch {
     /// When an input for the guest was last put into an entry.
     pub input_at: Mono,
     /// Since when the next one waits.
@@ -57,7 +57,7 @@ pub struct Stretch {
 }
 
 impl Stretch {
-    pub fn new(now: Mono) -> Stretch {
+    pub(super) fn new(now: Mono) -> Stretch {
         Stretch {
             input_at: now,
             waits_since: None,
@@ -66,11 +66,11 @@ impl Stretch {
         }
     }
 
-    pub fn note_waiting(&mut self, now: Mono) {
+    pub(crate) fn note_waiting(&mut self, now: Mono) {
         self.waits_since.get_or_insert(now);
     }
 
-    pub fn note_input(&mut self, now: Mono) {
+    pub(crate) fn note_input(&mut self, now: Mono) {
         // Otherwise long grants would make the gaps long, and so keep themselves long.
         let came_at = self
             .waits_since
@@ -81,7 +81,7 @@ impl Stretch {
     }
 
     /// For how long no input is expected.
-    pub fn silence_ns(&self, now: Mono) -> u64 {
+    pub(crate) fn silence_ns(&self, now: Mono) -> u64 {
         let (shortest_ns, passed_ns) = (self.gaps_ns.into_iter().min().unwrap_or(0), now.since(self.input_at));
         if passed_ns > QUIET_NS {
             STRETCH_NS_MAX
@@ -90,19 +90,19 @@ impl Stretch {
         }
     }
 
-    pub fn note_built(&mut self, index: Index, now: Mono, added_ticks: u64) {
+    pub(crate) fn note_built(&mut self, index: Index, now: Mono, added_ticks: u64) {
         self.waits_since = None;
         self.built.rotate_right(1);
         self.built[0] = (index, now, added_ticks);
     }
 
     /// The additional instructions of the entries after `applied`.
-    pub fn added_after(&self, applied: Index) -> u64 {
+    pub(crate) fn added_after(&self, applied: Index) -> u64 {
         self.built.iter().filter(|it| it.0 > applied).map(|it| it.2).sum()
     }
 
     /// How many of them this node has probably run.
-    pub fn done_after(&self, applied: Index, steadiness: &Steadiness, now: Mono) -> u64 {
+    pub(crate) fn done_after(&self, applied: Index, steadiness: &Steadiness, now: Mono) -> u64 {
         let running = self.built.iter().find(|it| it.0 == applied.next());
         running.map_or(0, |(_, at, added)| {
             ticks(steadiness.average, now.since(steadiness.applied_at.max(*at))).min(*added)

@@ -41,7 +41,7 @@ pub(super) struct Tenure {
 
 impl Tenure {
     /// Of a follower that knows no sequencer.
-    pub fn new() -> Tenure {
+    pub(super) fn new() -> Tenure {
         Tenure {
             announced: Role::Follower(None),
             cause: None,
@@ -52,40 +52,40 @@ impl Tenure {
     }
 
     /// The role that was announced last.
-    pub fn announced(&self) -> Role {
+    pub(super) fn announced(&self) -> Role {
         self.announced
     }
 
     /// The earliest time at which this node may challenge the lease.
-    pub fn not_before(&self) -> Mono {
+    pub(super) fn not_before(&self) -> Mono {
         self.not_before
     }
 
     /// A drain began or ended: a term that this node holds is not protected any more.
-    pub fn note_drain(&mut self, now: Mono) {
+    pub(crate) fn note_drain(&mut self, now: Mono) {
         self.hand_over_at = now;
     }
 
     /// This node challenges the lease.
-    pub fn note_challenge(&mut self, cause: Cause, now: Mono) {
+    pub(crate) fn note_challenge(&mut self, cause: Cause, now: Mono) {
         self.cause = Some(cause);
         self.hand_over_at = now + DRAINED_KEEPS_NS;
     }
 
     /// This node becomes a follower again.
-    pub fn note_step_down(&mut self, cause: Cause) {
+    pub(crate) fn note_step_down(&mut self, cause: Cause) {
         self.cause = Some(cause);
     }
 
     /// An append took longer than a lease, so this node still needs the longer timeout that it has learned.
-    pub fn note_slow_append(&mut self, now: Mono) {
+    pub(crate) fn note_slow_append(&mut self, now: Mono) {
         if let Some((_, at)) = &mut self.stuck {
             *at = now;
         }
     }
 
     /// Announces the role if it has changed.
-    pub fn announce(&mut self, context: Context<'_>, role: &RoleState, actions: &mut Vec<Action>) {
+    pub(super) fn announce(&mut self, context: Context<'_>, role: &RoleState, actions: &mut Vec<Action>) {
         let current = match role {
             RoleState::Follower | RoleState::Taking { .. } => {
                 let holder = context.holder.newest().map(|(_, node)| node);
@@ -104,7 +104,7 @@ impl Tenure {
     }
 
     /// Why this node must leave its role now, if it must.
-    pub fn review(
+    pub(super) fn review(
         &mut self,
         context: Context<'_>,
         role: &mut RoleState,
@@ -220,7 +220,7 @@ impl Tenure {
     }
 
     /// How often in a row it was stuck, unless that is long ago.
-    pub fn stuck_lately(&self, now: Mono) -> u32 {
+    pub(crate) fn stuck_lately(&self, now: Mono) -> u32 {
         let lately = |(_, at): &(u32, Mono)| now.since(*at) < STUCK_FORGOTTEN_NS;
         self.stuck.filter(lately).map_or(0, |(times, _)| times)
     }

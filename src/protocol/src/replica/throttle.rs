@@ -38,7 +38,7 @@ pub(super) struct Throttle {
 
 impl Throttle {
     /// The executor's newest figures. The backlog counts as `least_bytes` at least.
-    pub fn note(&mut self, written: Written, least_bytes: u64) {
+    pub(super) fn note(&mut self, written: Written, least_bytes: u64) {
         let more_bytes = written.bytes.saturating_sub(self.written.bytes);
         self.written = written;
         self.owed_ns = match written.unstored_bytes.max(least_bytes).checked_sub(free_bytes(written)) {
@@ -52,7 +52,7 @@ impl Throttle {
     }
 
     /// Whether the guest has written much since the checkpoint at `stored`.
-    pub fn wants_checkpoint(&self, stored: Index) -> bool {
+    pub(crate) fn wants_checkpoint(&self, stored: Index) -> bool {
         self.written.stored == Some(stored) && self.written.unstored_bytes >= CHECKPOINT_BYTES
     }
 
@@ -68,7 +68,7 @@ impl Throttle {
     }
 
     /// Offers a pause of the disks at `now` if the guest owes one. Unless this node `may_pause` them, the guest owes nothing.
-    pub fn propose(&mut self, may_pause: bool, now: AgreedTime, offers: &mut Offers) {
+    pub(super) fn propose(&mut self, may_pause: bool, now: AgreedTime, offers: &mut Offers) {
         if self.owed_ns == 0 || !may_pause {
             self.owed_ns = 0;
             return;

@@ -37,7 +37,7 @@ pub(super) struct Saver<'a> {
 
 impl<'a> Saver<'a> {
     /// Notes what the files show of the time since the last run.
-    pub fn new(shared: &'a Shared, damaged: &[PathBuf]) -> Saver<'a> {
+    pub(super) fn new(shared: &'a Shared, damaged: &[PathBuf]) -> Saver<'a> {
         let directory = shared.site().directory();
         let boot: Option<(String, bool)> = files::read(directory.0.join(files::BOOT), &mut Vec::new()).pop();
         let boot_id = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
@@ -91,7 +91,7 @@ impl<'a> Saver<'a> {
     }
 
     /// Returns when the directory is no longer the one that has the `lock`.
-    pub async fn keep(&mut self, lock: &File) -> io::Error {
+    pub(super) async fn keep(&mut self, lock: &File) -> io::Error {
         let identity = |it: fs::Metadata| (it.dev(), it.ino());
         let (own, mut changes, mut fails) = (
             lock.metadata().map(identity).ok(),
@@ -114,7 +114,7 @@ impl<'a> Saver<'a> {
         }
     }
 
-    pub async fn finish(&mut self) {
+    pub(super) async fn finish(&mut self) {
         self.save(true)
             .await
             .unwrap_or_else(|error| warn!(%error, "the history cannot be written"));

@@ -154,8 +154,8 @@ pub(crate) struct Holding {
 
 impl Holding {
     /// Positions in `faults`.
-    pub const LOG: usize = 0;
-    pub const CHECKPOINTS: usize = 1;
+    pub(crate) const LOG: usize = 0;
+    pub(crate) const CHECKPOINTS: usize = 1;
 
     pub(crate) fn archived(holdings: &[Option<Holding>]) -> Vec<Option<Archived>> {
         let archived = |it: &Holding| Archived {

@@ -71,7 +71,7 @@ impl MemberStatus {
 
     /// A report that has only the member's vote.
     #[must_use]
-    pub fn to_report(&self) -> HostReport {
+    pub(crate) fn to_report(&self) -> HostReport {
         HostReport {
             host: self.member.clone(),
             member: Some(MemberReport {

@@ -95,12 +95,12 @@ impl Connection {
 
     /// A late statement is sent through another host as well. Each must stand being carried out twice at the same time, and
     /// once more after later ones.
-    pub fn hedged(self) -> Connection {
+    pub(crate) fn hedged(self) -> Connection {
         Connection { hedged: true, ..self }
     }
 
     /// A statement may go without an answer for so long.
-    pub fn answering_within(self, answer: Duration) -> Connection {
+    pub(crate) fn answering_within(self, answer: Duration) -> Connection {
         Connection { answer, ..self }
     }
 

@@ -8,7 +8,7 @@ use tokio_postgres::config::Host;
 
 use crate::postgres::parameters::{Parameters, Parts, begins_with_keyword};
 use crate::postgres::settings::with_source;
-pub use crate::postgres::url_error::UrlError;
+pub(crate) use crate::postgres::url_error::UrlError;
 use crate::postgres::{environment, tls};
 
 /// What stays as it is in a value (RFC 3986 2.3, and `/` for paths).

@@ -26,7 +26,8 @@ use crate::checkpoints::{BlockError, contents};
 use crate::{Place, StoredBlock};
 
 pub use local::{GROUP_BLOCKS, Local, Page, Pages, at_once};
-pub use stored::{At, Changed, Lists, Picked, Whole, available};
+pub(crate) use stored::Lists;
+pub use stored::{At, Changed, Picked, Whole, available};
 pub use upload::{Upload, store_whole};
 
 /// The fastest level; blocks are mostly code and heaps.

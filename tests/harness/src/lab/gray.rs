@@ -325,12 +325,12 @@ impl Lab {
         }
     }
 
-    /// The host with all roles is cut off, beside a host that only votes and has this `fault`. Returns the silences of UDP and TCP.
-    pub fn lose_beside_voter(&mut self, fault: Fault) -> [Duration; 2] {
+    /// The host with all roles is cut off, beside a host that only votes and has this `fault`. Returns the longest silence of TCP.
+    pub fn lose_beside_voter(&mut self, fault: Fault) -> Duration {
         let host = self.cast(Role::All);
         let (voter, conversation) = ((host + 1) % 3, self.stream());
         self.cluster.pause(voter);
-        let call = self.with_fault(voter, fault, || {
+        self.with_fault(voter, fault, || {
             self.goes_on(&conversation);
             self.call(|| {
                 self.goes_on(&conversation);
@@ -340,7 +340,7 @@ impl Lab {
         });
         let transcript = conversation.finish();
         assert_eq!((transcript.broken.as_deref(), transcript.bytes_lost()), (None, 0));
-        [call.silence, transcript.longest_gap(None)]
+        transcript.longest_gap(None)
     }
 }
 

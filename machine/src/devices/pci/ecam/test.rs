@@ -75,6 +75,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 
 proptest! {
     #[test]
+    #[ignore = "make test-all"]
     fn restored_copies_stay_equal(steps in steps(), lines in any::<u32>(), offset in 0..BYTES as u32) {
         same_when_restored(host, AgreedTime(0), &steps);
         let mut bench = Bench::new(host(), AgreedTime(0));

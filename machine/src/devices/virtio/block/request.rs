@@ -7,7 +7,7 @@ use crate::devices::virtio::error::QueueError;
 /// Length of the header: type, reserved, sector.
 pub const HEADER_BYTES: usize = 16;
 /// Length of a range to discard or to clear.
-pub const RANGE_BYTES: usize = 16;
+pub(crate) const RANGE_BYTES: usize = 16;
 /// Flag of a range: the sectors may be unmapped.
 const RANGE_UNMAP: u32 = 1;
 
@@ -113,7 +113,7 @@ impl Range {
     }
 
     /// Whether its flags are known, and allowed for such a request.
-    pub fn flags_allowed(&self, kind: Kind) -> bool {
+    pub(crate) fn flags_allowed(&self, kind: Kind) -> bool {
         self.flags == 0 || kind == Kind::WriteZeroes && self.flags == RANGE_UNMAP
     }
 }

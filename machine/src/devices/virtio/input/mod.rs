@@ -45,7 +45,7 @@ const POSITIONS: u32 = 0x8000;
 
 /// What an input device is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Shape {
+pub(crate) enum Shape {
     /// It has keys.
     Keyboard,
     /// It has a position, buttons and wheels.
@@ -76,7 +76,7 @@ struct State {
 
 /// A keyboard or tablet.
 #[derive(Debug)]
-pub struct InputDevice {
+pub(crate) struct InputDevice {
     shape: Shape,
     seat: u8,
     state: State,
@@ -86,7 +86,7 @@ pub struct InputDevice {
 
 impl InputDevice {
     /// The device of seat number `seat`.
-    pub fn new(shape: Shape, seat: u8) -> Self {
+    pub(crate) fn new(shape: Shape, seat: u8) -> Self {
         InputDevice {
             shape,
             seat,

@@ -18,11 +18,11 @@ use crate::{AgreedTime, RamSize, Scanout};
 use serde::{Deserialize, Serialize};
 
 /// W: bytes a page, for [`QUEUE_PFN`].
-pub const GUEST_PAGE_SIZE: u32 = 0x028;
+pub(crate) const GUEST_PAGE_SIZE: u32 = 0x028;
 /// W: alignment of the queue's used ring.
-pub const QUEUE_ALIGN: u32 = 0x03c;
+pub(crate) const QUEUE_ALIGN: u32 = 0x03c;
 /// RW: number of the queue's first page; 0: the queue is not in use.
-pub const QUEUE_PFN: u32 = 0x040;
+pub(crate) const QUEUE_PFN: u32 = 0x040;
 
 /// What both are until the driver sets them.
 const PAGE_BYTES: u32 = 4096;

@@ -13,13 +13,13 @@ use serde::{Deserialize, Serialize};
 
 // Offsets; R: can be read, W: can be written.
 /// R: "virt".
-pub const MAGIC_VALUE: u32 = 0x000;
+pub(crate) const MAGIC_VALUE: u32 = 0x000;
 /// R: 2.
 pub const VERSION: u32 = 0x004;
 /// R: type of device.
-pub const DEVICE_ID: u32 = 0x008;
+pub(crate) const DEVICE_ID: u32 = 0x008;
 /// R: who made it.
-pub const VENDOR_ID: u32 = 0x00c;
+pub(crate) const VENDOR_ID: u32 = 0x00c;
 /// R: 32 of the features offered.
 pub const DEVICE_FEATURES: u32 = 0x010;
 /// W: which 32.
@@ -31,7 +31,7 @@ pub const DRIVER_FEATURES_SEL: u32 = 0x024;
 /// W: which queue the next registers mean.
 pub const QUEUE_SEL: u32 = 0x030;
 /// R: largest size of the queue; 0: there is no such queue.
-pub const QUEUE_NUM_MAX: u32 = 0x034;
+pub(crate) const QUEUE_NUM_MAX: u32 = 0x034;
 /// W: size of the queue.
 pub const QUEUE_NUM: u32 = 0x038;
 /// RW: the queue is in use.
@@ -39,33 +39,33 @@ pub const QUEUE_READY: u32 = 0x044;
 /// W: number of a queue that has new buffers.
 pub const QUEUE_NOTIFY: u32 = 0x050;
 /// R: why the interrupt is raised.
-pub const INTERRUPT_STATUS: u32 = 0x060;
+pub(crate) const INTERRUPT_STATUS: u32 = 0x060;
 /// W: what was handled.
-pub const INTERRUPT_ACK: u32 = 0x064;
+pub(crate) const INTERRUPT_ACK: u32 = 0x064;
 /// RW: device status; writing 0 resets.
 pub const STATUS: u32 = 0x070;
 /// W: descriptor area; the high half follows.
 pub const QUEUE_DESC_LOW: u32 = 0x080;
 /// W: high half.
-pub const QUEUE_DESC_HIGH: u32 = 0x084;
+pub(crate) const QUEUE_DESC_HIGH: u32 = 0x084;
 /// W: driver area; the high half follows.
 pub const QUEUE_DRIVER_LOW: u32 = 0x090;
 /// W: high half.
-pub const QUEUE_DRIVER_HIGH: u32 = 0x094;
+pub(crate) const QUEUE_DRIVER_HIGH: u32 = 0x094;
 /// W: device area; the high half follows.
 pub const QUEUE_DEVICE_LOW: u32 = 0x0a0;
 /// W: high half.
-pub const QUEUE_DEVICE_HIGH: u32 = 0x0a4;
+pub(crate) const QUEUE_DEVICE_HIGH: u32 = 0x0a4;
 /// W: which shared memory region the next registers mean. There is none.
-pub const SHM_SEL: u32 = 0x0ac;
+pub(crate) const SHM_SEL: u32 = 0x0ac;
 /// R: length and base of the region; all ones: there is no such region.
-pub const SHM_LEN_LOW: u32 = 0x0b0;
+pub(crate) const SHM_LEN_LOW: u32 = 0x0b0;
 /// R: the last of these.
-pub const SHM_BASE_HIGH: u32 = 0x0bc;
+pub(crate) const SHM_BASE_HIGH: u32 = 0x0bc;
 /// R: changes when the configuration space does.
-pub const CONFIG_GENERATION: u32 = 0x0fc;
+pub(crate) const CONFIG_GENERATION: u32 = 0x0fc;
 /// The configuration space, to the end of the region.
-pub const CONFIG: u32 = 0x100;
+pub(crate) const CONFIG: u32 = 0x100;
 
 const MAGIC: u32 = u32::from_le_bytes(*b"virt");
 /// As QEMU's: drivers do not mind.
@@ -74,19 +74,19 @@ const VENDOR: u32 = u32::from_le_bytes(*b"QEMU");
 /// Bits of [`STATUS`] (virtio 1.2 2.1).
 pub mod status {
     /// The guest has seen the device.
-    pub const ACKNOWLEDGE: u8 = 1;
+    pub(crate) const ACKNOWLEDGE: u8 = 1;
     /// It has a driver for it.
-    pub const DRIVER: u8 = 2;
+    pub(crate) const DRIVER: u8 = 2;
     /// The driver is ready.
-    pub const DRIVER_OK: u8 = 4;
+    pub(crate) const DRIVER_OK: u8 = 4;
     /// The features are agreed on.
-    pub const FEATURES_OK: u8 = 8;
+    pub(crate) const FEATURES_OK: u8 = 8;
     /// The device has met something it cannot go on from.
-    pub const NEEDS_RESET: u8 = 64;
+    pub(crate) const NEEDS_RESET: u8 = 64;
     /// The driver has given up.
     pub const FAILED: u8 = 128;
     /// What a driver can set.
-    pub const BY_DRIVER: u8 = ACKNOWLEDGE | DRIVER | DRIVER_OK | FEATURES_OK | FAILED;
+    pub(crate) const BY_DRIVER: u8 = ACKNOWLEDGE | DRIVER | DRIVER_OK | FEATURES_OK | FAILED;
 }
 
 /// Bits of [`INTERRUPT_STATUS`] (virtio 1.2 4.2.2).
@@ -94,7 +94,7 @@ pub mod interrupt {
     /// Buffers were used.
     pub const USED: u8 = 1;
     /// The configuration changed, which DEVICE_NEEDS_RESET counts as.
-    pub const CONFIG: u8 = 2;
+    pub(crate) const CONFIG: u8 = 2;
 }
 
 /// What the registers need to know of the device; it never changes.

@@ -80,7 +80,8 @@ impl<D: VirtioDevice> Mmio<D> {
     }
 
     /// Accesses that no driver should make.
-    pub fn guest_errors(&self) -> u64 {
+    #[cfg(test)]
+    pub(crate) fn guest_errors(&self) -> u64 {
         self.registers.guest_errors
     }
 

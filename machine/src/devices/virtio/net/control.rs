@@ -55,7 +55,7 @@ struct Settings {
 }
 
 impl Controlled {
-    pub fn new(mac: Mac) -> Self {
+    pub(crate) fn new(mac: Mac) -> Self {
         Controlled {
             net: Net {
                 mtu: Mtu::Jumbo,

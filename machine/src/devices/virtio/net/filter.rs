@@ -19,7 +19,7 @@ pub(super) struct Filter {
 
 impl Filter {
     /// All frames pass until the driver says otherwise: it may not know of filters.
-    pub fn new(mac: Mac) -> Filter {
+    pub(super) fn new(mac: Mac) -> Filter {
         Filter {
             mac,
             is_promiscuous: true,
@@ -28,7 +28,7 @@ impl Filter {
         }
     }
 
-    pub fn passes(&self, frame: &[u8]) -> bool {
+    pub(super) fn passes(&self, frame: &[u8]) -> bool {
         let Some(to) = frame.first_chunk::<6>().filter(|_| !self.is_promiscuous) else {
             return true;
         };
@@ -39,7 +39,7 @@ impl Filter {
         is_listed || [self.mac, [0xff; 6]].contains(to) || is_group && self.has_all_multicast
     }
 
-    pub fn is_sound(&self) -> bool {
+    pub(super) fn is_sound(&self) -> bool {
         self.tables.iter().flatten().all(|table| table.len() <= TABLE_MAX)
     }
 }

@@ -60,11 +60,11 @@ const STATUS_LINK_UP: u16 = 1;
 const MTU: u16 = 1500;
 
 /// The receive queue.
-pub const RECEIVE: usize = 0;
+pub(crate) const RECEIVE: usize = 0;
 /// The transmit queue.
-pub const TRANSMIT: usize = 1;
+pub(crate) const TRANSMIT: usize = 1;
 /// Most frames that wait for a buffer: as many as the receive queue has, so that a burst twice that long is not lost.
-pub const WAITING_FRAMES_MAX: usize = 256;
+pub(crate) const WAITING_FRAMES_MAX: usize = 256;
 /// Most bytes that wait: two windows of a fast connection.
 const WAITING_BYTES_MAX: usize = 4 << 20;
 

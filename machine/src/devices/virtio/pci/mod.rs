@@ -25,17 +25,17 @@ use common::NO_VECTOR;
 use registers::interrupt;
 
 /// Length of the region.
-pub const REGION_BYTES: u32 = 0x4000;
+pub(crate) const REGION_BYTES: u32 = 0x4000;
 /// The common configuration.
-pub const COMMON: u32 = 0x0000;
+pub(crate) const COMMON: u32 = 0x0000;
 /// The reasons for the interrupt; reading clears them.
-pub const ISR: u32 = 0x1000;
+pub(crate) const ISR: u32 = 0x1000;
 /// The device's configuration space.
-pub const CONFIG: u32 = 0x2000;
+pub(crate) const CONFIG: u32 = 0x2000;
 /// Queue n is notified at this plus n times [`NOTIFY_STEP`].
-pub const NOTIFY: u32 = 0x3000;
+pub(crate) const NOTIFY: u32 = 0x3000;
 /// The distance between two queues' places.
-pub const NOTIFY_STEP: u32 = 4;
+pub(crate) const NOTIFY_STEP: u32 = 4;
 /// How many MSI-X vectors a device has.
 pub(crate) const VECTORS: usize = 8;
 /// Version 1, with MSI-X only: the vectors, then the state behind them.

@@ -37,7 +37,7 @@ pub(crate) struct Transitional<D>(Pci<D>);
 
 impl<D: VirtioDevice> Transitional<D> {
     /// A device after power on.
-    pub fn new(device: D) -> Self {
+    pub(crate) fn new(device: D) -> Self {
         Transitional(Pci {
             mmio: Mmio::transitional(device),
             vectors: vec![common::NO_VECTOR; 1 + D::QUEUES.len()],

@@ -1,4 +1,4 @@
-//! How fast the devices are, for people: `cargo test --release -p machine --lib virtio::test::speed -- --ignored
+//! How fast the devices are, for people: `cargo test --profile=quick -p machine --lib virtio::test::speed -- --ignored
 //! --nocapture`. The driver in miniature is in the figures.
 #![allow(clippy::disallowed_types, clippy::disallowed_methods)] // measures with the host's clock
 

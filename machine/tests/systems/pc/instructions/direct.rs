@@ -260,7 +260,7 @@ fn direct_blocks_are_cut_and_restored() {
 }
 
 #[test]
-#[ignore = "takes minutes: make soak"]
+#[ignore = "takes minutes: make test-all"]
 fn direct_blocks_compute_the_same_in_a_million_cases() {
     let first = setting("QUORATE_SEED").map_or(2, |text| text.parse().unwrap());
     for seed in first..first + 12 {

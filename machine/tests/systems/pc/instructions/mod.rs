@@ -1,6 +1,6 @@
 //! Every instruction of ring 3 beside the host's own processor: registers, memory, defined flags, and the exception.
 //!
-//! The long comparison of `make soak` has two settings. `QUORATE_SEED` gives it other cases, and `QUORATE_INSTRUCTIONS=Fsin,Cmpxchg_`
+//! The long comparison of `make test-all` has two settings. `QUORATE_SEED` gives it other cases, and `QUORATE_INSTRUCTIONS=Fsin,Cmpxchg_`
 //! limits it to the encodings whose names begin so.
 
 mod cases;
@@ -249,13 +249,13 @@ fn instructions_of_v3_compute_what_the_host_computes() {
 }
 
 #[test]
-#[ignore = "takes minutes: make soak"]
+#[ignore = "takes minutes: make test-all"]
 fn instructions_compute_what_the_host_computes_in_millions_of_cases() {
     compare_for_long(CpuModel::V2);
 }
 
 #[test]
-#[ignore = "takes minutes: make soak"]
+#[ignore = "takes minutes: make test-all"]
 fn instructions_of_v3_compute_what_the_host_computes_in_many_cases() {
     compare_for_long(CpuModel::V3);
 }

@@ -202,19 +202,19 @@ fn linux_follows_the_mouse(seat: &mut Seat) {
 }
 
 #[test]
-#[ignore = "takes minutes: make soak"]
+#[ignore = "takes minutes: make test-all"]
 fn xen_runs_a_linux_dom0() {
     runs(&dialogues::XEN, linux_follows_the_mouse);
 }
 
 #[test]
-#[ignore = "takes minutes: make soak"]
+#[ignore = "takes minutes: make test-all"]
 fn a_32_bit_kernel_runs() {
     runs(&dialogues::LINUX_686, linux_follows_the_mouse);
 }
 
 #[test]
-#[ignore = "takes minutes: make soak"]
+#[ignore = "takes minutes: make test-all"]
 fn memtest_finds_no_errors() {
     runs(&dialogues::MEMTEST, |_| ());
 }

@@ -6,7 +6,7 @@
 mod diff;
 mod locker;
 
-pub use diff::{Difference, Different, Register};
+pub use diff::{Difference, Register};
 pub(crate) use locker::give_way;
 pub use locker::{Locker, STORED_MIB_MAX};
 

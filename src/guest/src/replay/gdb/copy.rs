@@ -93,7 +93,7 @@ impl<'a> Copy<'a> {
     ///
     /// # Errors
     /// The database is away.
-    pub fn end_of_log(&self) -> Result<Index, ReplayError> {
+    pub(crate) fn end_of_log(&self) -> Result<Index, ReplayError> {
         self.source.last()
     }
 
@@ -137,12 +137,12 @@ impl<'a> Copy<'a> {
     }
 
     /// Sets a breakpoint.
-    pub fn set_breakpoint(&mut self, address: u64) {
+    pub(crate) fn set_breakpoint(&mut self, address: u64) {
         self.breakpoints.insert(address);
     }
 
     /// Removes it; `false`: there was none.
-    pub fn remove_breakpoint(&mut self, address: u64) -> bool {
+    pub(crate) fn remove_breakpoint(&mut self, address: u64) -> bool {
         self.breakpoints.remove(&address)
     }
 

@@ -109,7 +109,7 @@ pub(super) struct CheckTable {
 
 impl Check {
     /// A service is down when it has not answered for so long.
-    pub const DOWN_AFTER_S: u64 = 30;
+    pub(crate) const DOWN_AFTER_S: u64 = 30;
 
     fn keys(&self) -> Table {
         let mut keys = Table::new();

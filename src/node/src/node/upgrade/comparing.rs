@@ -31,7 +31,7 @@ pub(super) struct Shadow {
 }
 
 impl Shadow {
-    pub fn start(mut warm: GuestProcess, end: Entry, shadow_since: Index) -> io::Result<Shadow> {
+    pub(super) fn start(mut warm: GuestProcess, end: Entry, shadow_since: Index) -> io::Result<Shadow> {
         let ((pages, mut queue), (tell, compared)) = (mpsc::channel::<Vec<Entry>>(1), mpsc::channel(1));
         let cluster_state = warm.cluster_state().clone();
         let thread = std::thread::Builder::new().name("shadow".into()).spawn(move || {
@@ -53,7 +53,7 @@ impl Shadow {
     }
 
     /// Checks `rows` as a node does, and executes them up to the switch.
-    pub async fn execute(&mut self, rows: &[Row], keys: &Keys) -> Result<Compared, NodeError> {
+    pub(super) async fn execute(&mut self, rows: &[Row], keys: &Keys) -> Result<Compared, NodeError> {
         let mut page = Vec::new();
         for row in rows {
             let damaged = |what: String| LogError::Damaged { index: row.index, what };
@@ -77,13 +77,13 @@ impl Shadow {
     }
 
     /// Returns when the guest's memory and files are free.
-    pub fn discard(self) {
+    pub(super) fn discard(self) {
         drop(self.pages);
         drop(self.thread.join());
     }
 
     /// The guest after the switch `end`, if it has this `digest` there.
-    pub async fn finish(mut self, origin: &Origin<'_>, end: &Entry, digest: [u8; 32]) -> Option<GuestProcess> {
+    pub(super) async fn finish(mut self, origin: &Origin<'_>, end: &Entry, digest: [u8; 32]) -> Option<GuestProcess> {
         let catch_up = async {
             while !self.is_at_cutover {
                 let rows = tail(origin.log, self.end.index.next(), PAGE).await?;

@@ -45,13 +45,13 @@ pub enum Verdict {
 
 /// The votes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Ballot {
+pub(crate) struct Ballot {
     votes: BTreeMap<Index, BTreeMap<NodeId, Digest>>,
 }
 
 impl Ballot {
     /// Count a vote. Those on `kept` are not forgotten, however old they are.
-    pub fn vote(&mut self, node: NodeId, index: Index, digest: Digest, kept: Option<Index>) {
+    pub(crate) fn vote(&mut self, node: NodeId, index: Index, digest: Digest, kept: Option<Index>) {
         self.votes.entry(index).or_default().insert(node, digest);
         while self.votes.len() > OPEN_MAX {
             let oldest = self.indexes().find(|index| Some(*index) != kept);
@@ -60,7 +60,7 @@ impl Ballot {
     }
 
     /// Forgets the votes of a node that was evicted.
-    pub fn strike(&mut self, node: NodeId) {
+    pub(crate) fn strike(&mut self, node: NodeId) {
         for votes in self.votes.values_mut() {
             votes.remove(&node);
         }
@@ -68,17 +68,17 @@ impl Ballot {
     }
 
     /// Forget all votes on `index` and later ones.
-    pub fn forget_from(&mut self, index: Index) {
+    pub(crate) fn forget_from(&mut self, index: Index) {
         self.votes.split_off(&index);
     }
 
     /// The indexes somebody voted on, ascending.
-    pub fn indexes(&self) -> impl Iterator<Item = Index> {
+    pub(crate) fn indexes(&self) -> impl Iterator<Item = Index> {
         self.votes.keys().copied()
     }
 
     /// Who voted on `index`, ascending.
-    pub fn voters(&self, index: Index) -> impl Iterator<Item = NodeId> {
+    pub(crate) fn voters(&self, index: Index) -> impl Iterator<Item = NodeId> {
         self.votes
             .get(&index)
             .into_iter()
@@ -86,20 +86,26 @@ impl Ballot {
     }
 
     /// What `node` voted, newest first.
-    pub fn votes_of(&self, node: NodeId) -> impl Iterator<Item = (Index, Digest)> {
+    pub(crate) fn votes_of(&self, node: NodeId) -> impl Iterator<Item = (Index, Digest)> {
         let of_node = move |(index, votes): (&Index, &BTreeMap<NodeId, Digest>)| Some((*index, *votes.get(&node)?));
         self.votes.iter().rev().filter_map(of_node)
     }
 
     /// The result of the votes on `index`, if `voters` are the nodes that should vote, in a cluster of this many nodes.
     #[must_use]
-    pub fn verdict(&self, index: Index, voters: &[NodeId], nodes: u16) -> Verdict {
+    pub(crate) fn verdict(&self, index: Index, voters: &[NodeId], nodes: u16) -> Verdict {
         self.verdict_of(index, voters, nodes, |_| true)
     }
 
     /// The same, but only votes of nodes that `count`.
     #[must_use]
-    pub fn verdict_of(&self, index: Index, voters: &[NodeId], nodes: u16, count: impl Fn(NodeId) -> bool) -> Verdict {
+    pub(crate) fn verdict_of(
+        &self,
+        index: Index,
+        voters: &[NodeId],
+        nodes: u16,
+        count: impl Fn(NodeId) -> bool,
+    ) -> Verdict {
         let votes = self.votes.get(&index).into_iter().flatten();
         let votes: BTreeMap<NodeId, Digest> = votes
             .filter(|(node, _)| count(**node))

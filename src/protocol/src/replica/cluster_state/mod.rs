@@ -25,11 +25,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::log::{AgreedTime, Entry, Index, Input, InputId, NodeId, Payload};
 
-pub use ballot::{Ballot, Verdict};
-pub use checkpoints::Requested;
+pub(crate) use ballot::Ballot;
+pub use ballot::Verdict;
+pub(crate) use checkpoints::Requested;
 pub use events::{AuditAction, ClusterEvent};
-pub use marks::{Marks, Place};
-pub use open_grants::{Cut, OpenGrant};
+pub(crate) use marks::Marks;
+pub use marks::Place;
+pub use open_grants::Cut;
+pub(crate) use open_grants::OpenGrant;
 pub(super) use open_grants::{Quiet, REPEATS_MAX};
 pub use operators::{Ignored, Operators};
 pub use settings::SettingsEntry;
@@ -37,7 +40,7 @@ use split::Doubt;
 pub use tally::Agreement;
 use versions::Versions;
 pub use versions::{ActiveProposal, Obstacle};
-pub use web_users::WebUsers;
+pub(crate) use web_users::WebUsers;
 
 /// The state of the cluster according to the log.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

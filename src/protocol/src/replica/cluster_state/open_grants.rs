@@ -21,7 +21,7 @@ use crate::log::{AgreedTime, CodecError, EncodedDeviceConfig, Entry, Grant, Inpu
 /// Grants are open when the log has had only votes and real time for so many nanoseconds. No client waits for an answer then.
 const OPEN_AFTER_NS: u64 = 500_000_000;
 /// A grant repeats at most so often. A failover has to run the repeats that are left before it takes an input.
-pub const REPEATS_MAX: u8 = 15;
+pub(crate) const REPEATS_MAX: u8 = 15;
 /// All its repeats take at most so many nanoseconds. A failover moves an idle guest's clock ahead by what is left of them.
 const REPEATS_NS_MAX: u64 = 450_000_000;
 /// Shorter and longer grants are not open.
@@ -60,7 +60,7 @@ impl OpenGrant {
 
     /// How many of them end by `time`.
     #[must_use]
-    pub fn repeats_by(&self, time: AgreedTime) -> u8 {
+    pub(crate) fn repeats_by(&self, time: AgreedTime) -> u8 {
         let ended = time.0.saturating_sub(self.grant.until.0) / self.ns.max(1);
         u8::try_from(ended).unwrap_or(u8::MAX).min(self.repeats())
     }
@@ -99,7 +99,7 @@ impl Cut {
 
 /// What decides whether a grant is open, in a log that has open grants. The sequencer has a copy for the entries that are under way.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Quiet {
+pub(crate) struct Quiet {
     /// The end of the last entry with an input that could not wait.
     since: AgreedTime,
     /// The end of the last entry.
@@ -115,13 +115,13 @@ impl Quiet {
 
     /// The grant of the last entry, if it is open.
     #[must_use]
-    pub fn open(&self) -> Option<OpenGrant> {
+    pub(crate) fn open(&self) -> Option<OpenGrant> {
         self.open
     }
 
     /// Whether an entry with these `inputs` is open if its own grant has a usual length, and begins at `begin`.
     #[must_use]
-    pub fn opens(&self, inputs: &[Input], begin: AgreedTime) -> bool {
+    pub(crate) fn opens(&self, inputs: &[Input], begin: AgreedTime) -> bool {
         self.has_lasted(begin) && may_wait(inputs)
     }
 
@@ -130,7 +130,7 @@ impl Quiet {
     }
 
     /// Processes the next entry.
-    pub fn take_in(&mut self, entry: &Entry) {
+    pub(crate) fn take_in(&mut self, entry: &Entry) {
         let grant = entry.grant;
         if !may_wait(&entry.inputs) {
             *self = Quiet::since(grant.until);

@@ -48,7 +48,7 @@ impl ClusterState {
 
     /// How many of the first `places` nodes were not removed.
     #[must_use]
-    pub fn nodes_among(&self, places: u16) -> u16 {
+    pub(crate) fn nodes_among(&self, places: u16) -> u16 {
         places - self.removed().iter().filter(|node| node.0 < places).count() as u16
     }
 

@@ -12,7 +12,7 @@ use crate::log::{Index, NodeId};
 
 /// A split.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Doubt {
+pub(super) struct Doubt {
     index: Index,
     /// Who voted, and as which incarnation.
     voters: BTreeMap<NodeId, u64>,
@@ -20,7 +20,7 @@ pub struct Doubt {
 
 impl Doubt {
     /// At `index`, on which these voted.
-    pub fn new(index: Index, voters: impl Iterator<Item = NodeId>, marks: &Marks) -> Doubt {
+    pub(super) fn new(index: Index, voters: impl Iterator<Item = NodeId>, marks: &Marks) -> Doubt {
         Doubt {
             index,
             voters: voters.map(|node| (node, marks.incarnation(node))).collect(),
@@ -28,17 +28,17 @@ impl Doubt {
     }
 
     /// The index of the split.
-    pub fn index(&self) -> Index {
+    pub(super) fn index(&self) -> Index {
         self.index
     }
 
     /// Whether a process of `node` voted.
-    pub fn voted(&self, node: NodeId) -> bool {
+    pub(super) fn voted(&self, node: NodeId) -> bool {
         self.voters.contains_key(&node)
     }
 
     /// Whether this very process voted.
-    pub fn concerns(&self, node: NodeId, incarnation: u64) -> bool {
+    pub(crate) fn concerns(&self, node: NodeId, incarnation: u64) -> bool {
         self.voters.get(&node) == Some(&incarnation)
     }
 }

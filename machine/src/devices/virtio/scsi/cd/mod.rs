@@ -26,7 +26,7 @@ pub(crate) struct ScsiCd {
 }
 
 impl ScsiCd {
-    pub fn new(disc: &Disk, counts_units: bool) -> Result<Self, DiskError> {
+    pub(crate) fn new(disc: &Disk, counts_units: bool) -> Result<Self, DiskError> {
         Ok(ScsiCd {
             disc: Overlay::new(disc)?,
             drive: Cdrom::default(),

@@ -72,7 +72,7 @@ impl Outcome {
 }
 
 impl ScsiDisk {
-    pub fn new(disk: &Disk, serial: String) -> Result<Self, DiskError> {
+    pub(crate) fn new(disk: &Disk, serial: String) -> Result<Self, DiskError> {
         Ok(ScsiDisk {
             overlay: Overlay::new(disk)?,
             serial,

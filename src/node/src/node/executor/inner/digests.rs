@@ -48,7 +48,7 @@ impl Digests {
 
     /// What the vote on the entry with this `outcome` covers; `None`: there is no vote. Call this after each entry. The answers follow
     /// from the log, so a node that reloads after a split votes on the same digests again.
-    pub fn part(&mut self, guest: &mut Guest, outcome: &Outcome) -> Option<Part> {
+    pub(super) fn part(&mut self, guest: &mut Guest, outcome: &Outcome) -> Option<Part> {
         let postponed = self.postponed.take();
         if !outcome.vote {
             return postponed;

@@ -64,7 +64,7 @@ impl RunningGuest {
     }
 
     /// The last entry asked for a snapshot, and the digest after it is computed.
-    pub fn mark(&mut self) {
+    pub(super) fn mark(&mut self) {
         self.marks.insert(self.guest.applied(), self.guest.mark());
         while self.marks.len() > MARKS_MAX {
             let needed = [self.guest.cluster_state().stored(), self.kept(&self.copy(Wait::Never))];
@@ -82,7 +82,7 @@ impl RunningGuest {
     }
 
     /// The checkpoint at `stored` counts.
-    pub fn forget_before(&mut self, stored: Index) {
+    pub(crate) fn forget_before(&mut self, stored: Index) {
         let oldest = self
             .kept(&self.copy(Wait::Never))
             .map_or(stored, |kept| kept.min(stored));
@@ -91,7 +91,7 @@ impl RunningGuest {
     }
 
     /// Call this between two entries. It does a slice of the next digest's work, if one is due.
-    pub fn look_ahead(&mut self) {
+    pub(crate) fn look_ahead(&mut self) {
         self.digests.look_ahead(&mut self.guest);
     }
 

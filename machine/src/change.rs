@@ -5,8 +5,8 @@
 //! it scans its bus again, or when it boots.
 
 use crate::Definition;
+use crate::construction::{self, DefinitionError};
 use crate::defined::Defined;
-use crate::definition::{self, DefinitionError};
 use crate::disk::Disk;
 use crate::{Added, Machine};
 
@@ -28,7 +28,7 @@ impl Machine {
         }
         let added = Added::in_order(before.macs.len()..macs.len(), old.len()..new.len());
         after.added.extend(added);
-        definition::check_devices(board, &after)?;
+        construction::check_devices(board, &after)?;
         self.system.bus.change(before, &after);
         self.system.core.set_lines(self.system.bus.lines());
         self.defined = Defined::of(board, after, boot.clone());

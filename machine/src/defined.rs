@@ -2,7 +2,7 @@
 
 use crate::Definition;
 use crate::board::Board;
-use crate::definition::BootDigest;
+use crate::construction::BootDigest;
 use crate::{Boot, Digest};
 
 /// What a machine keeps of its definition.

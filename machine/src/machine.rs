@@ -27,6 +27,7 @@ use crate::arm64::cores::Cores;
 use crate::board::{Architecture, Board, Kind};
 use crate::boot::Loaded;
 use crate::bus::Bus;
+use crate::construction::{self, DefinitionError};
 use crate::core::Core;
 use crate::cortexm::Lockup;
 use crate::cpu::cortex_a53::CortexA53;
@@ -36,7 +37,6 @@ use crate::cpu::vcpu::Vcpu;
 use crate::cpu::x86_64::X86_64;
 use crate::cpu::{BYTES_PER_TICK, MemoryBlock, Stop, address_bytes_min};
 use crate::defined::Defined;
-use crate::definition::{self, DefinitionError};
 use crate::devices::DeviceInput;
 use crate::processor::Processor;
 use crate::ram::ask_for;
@@ -150,11 +150,11 @@ impl Machine {
         definition: &Definition,
         make: impl FnOnce(&Board, &[MemoryBlock]) -> Result<Processor, DefinitionError>,
     ) -> Result<Self, DefinitionError> {
-        let board = definition::board(definition)?;
-        let memory = definition::check(board, definition)?;
+        let board = construction::board(definition)?;
+        let memory = construction::check(board, definition)?;
         let pluggable = board.pluggable(definition).map(|layout| layout.region());
         let mut cpu = make(board, &[&memory, pluggable.as_slice()].concat())?;
-        let loaded = definition::load(board, definition, &memory, &mut cpu)?;
+        let loaded = construction::load(board, definition, &memory, &mut cpu)?;
         cpu.filled().expect("nothing is known at power on");
         let span = Span::new(definition.start, Grant::default());
         let core = match definition.options.cpus {

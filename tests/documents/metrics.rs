@@ -75,7 +75,7 @@ fn the_page_has_the_metrics_of_the_program() {
     let metrics = metrics();
     same(&pairs("Metrics"), &metrics);
     // What a running node once served shows that the source was read correctly.
-    let recorded = include_str!("../released/offered.txt").lines();
+    let recorded = include_str!("../released/offered.list").lines();
     let types = recorded.filter_map(|line| line.strip_prefix("metric ").filter(|rest| rest.contains(' ')));
     for metric in types.map(|line| line.replace(" counter", "_total counter")) {
         assert!(metrics.contains(&metric), "{metric}");

@@ -11,7 +11,7 @@ use crate::site::{Database, Site, said, until};
 
 pub type Offered = BTreeSet<String>;
 
-pub const LIST: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released/offered.txt");
+pub const LIST: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released/offered.list");
 /// Commands that no help lists. Units and nodes run them.
 const HIDDEN: [&str; 5] = ["tap", "uplinks", "lan", "man", "guard"];
 const WITH_JSON: [&str; 9] = [

@@ -1,11 +1,7 @@
-//! What a machine is made of. `build` checks a definition, and makes the machine's parts and digests from it.
+//! What a machine is made of.
 
-mod build;
 #[cfg(test)]
 mod test;
-
-pub use build::DefinitionError;
-pub(crate) use build::{BootDigest, board, check, check_devices, load};
 
 use crate::devices::default_serial;
 use crate::devices::tso::Mtu;

@@ -1,5 +1,5 @@
 use super::*;
-use crate::{CpuModel, HardwareVersion, Pc};
+use crate::{CpuModel, DefinitionError, HardwareVersion, Pc};
 
 fn pc(version: u8, choices: PcChoices) -> Definition {
     let version = HardwareVersion::numbered(version).unwrap();

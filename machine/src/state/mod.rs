@@ -34,9 +34,9 @@ pub use {
 };
 
 use crate::Definition;
+use crate::construction::DefinitionError;
 use crate::core::Core;
 use crate::cpu::{ENGINE_ID, Engine, MProfile, MemoryBlock, Register};
-use crate::definition::DefinitionError;
 use crate::devices::DeviceStateError;
 use crate::disk::{DiskError, Overlay};
 use crate::machine::{Counters, Machine};

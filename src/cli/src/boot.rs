@@ -49,7 +49,6 @@ pub(super) fn boot(arguments: &BootArgs) -> Result<(), Failure> {
     cluster.guest.saved = None; // it may name the file that is about to be made
     let files = judge(&cluster, Past::None)?;
     let mut solo = Solo::new(&cluster, &files, AgreedTime(clock::wall_ns()))?;
-    solo.use_latest_revision();
     let unwritable = |error: io::Error| {
         let what = format!("{}: {error}", arguments.file.display());
         Failure::io(&error, what, "name a new file in a writable directory")

@@ -418,12 +418,6 @@ impl Cluster {
         others.min_by_key(|&index| self.status(index).map_or(u64::MAX, |status| status.started_after))
     }
 
-    /// The former name of [`Self::console_node`].
-    #[must_use]
-    pub fn witness(&self, victim: Option<usize>) -> Option<usize> {
-        self.console_node(victim)
-    }
-
     /// The node that sequences now, as it says itself.
     #[must_use]
     pub fn sequencer(&self) -> Option<usize> {

@@ -309,9 +309,7 @@ impl Debian {
         if cpus > 1 {
             (cluster.guest.cpus, cluster.guest.cpus_max) = (Some(cpus), Some(cpus));
         }
-        let mut solo = self.boot(&cluster, &GuestFiles::open(&cluster)?, &mut |_, _| {})?;
-        solo.use_latest_revision();
-        Ok(solo)
+        self.boot(&cluster, &GuestFiles::open(&cluster)?, &mut |_, _| {})
     }
 
     fn boot(

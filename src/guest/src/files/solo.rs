@@ -41,7 +41,8 @@ impl Solo {
         let digest = cluster.digest(files.hashes());
         let genesis = Entry::genesis(digest.digest, start);
         let definition = files.definition(cluster, &genesis);
-        let guest = Guest::new(&definition, &networks(cluster), None, &genesis)?;
+        let mut guest = Guest::new(&definition, &networks(cluster), None, &genesis)?;
+        guest.use_latest_revision();
         super::helpers::start(guest.machine(), || ());
         Ok(Solo {
             guest,
@@ -54,11 +55,6 @@ impl Solo {
     /// Grants so many instructions for each further step.
     pub fn set_pace(&mut self, step_ticks: u64) {
         self.step_ticks = step_ticks;
-    }
-
-    /// The guest goes on with the processor that a new cluster has. Until then it has one whose state release 0.2.0 opens.
-    pub fn use_latest_revision(&mut self) {
-        self.guest.use_latest_revision();
     }
 
     /// Lets [`STEP_NS`] of agreed time pass, after `typing` (may be empty) arrived at serial port 0.

@@ -10,7 +10,7 @@ use tracing::warn;
 use super::cluster_at::ClusterAt;
 use super::error::Source;
 use super::node::NodeFile;
-use super::sources::{Edit, EditState, Resolved, Sources, Text, with_keys_of};
+use super::sources::{Edit, EditState, Resolved, Sources, with_keys_of};
 use super::{Config, ConfigError, LoggedSettings, Moves, SharedSettings, Store, cluster, node};
 
 /// The settings of a node's host.
@@ -91,11 +91,9 @@ impl Files {
         self.kept.sources(&self.own)
     }
 
-    /// `running`: what the node has answered. Before release 0.4.0, it does not note what it runs with.
-    pub fn settings(&self, running: Option<SharedSettings>) -> Result<Settings, ConfigError> {
-        let mut sources = self.sources()?;
-        sources.run.settings = running.map(Text).or(sources.run.settings);
-        let Resolved { in_force, next, edits } = sources.resolve();
+    /// The settings in force, and those that are pending.
+    pub(crate) fn settings(&self) -> Result<Settings, ConfigError> {
+        let Resolved { in_force, next, edits } = self.sources()?.resolve();
         let (next, former_store) = self.after_moves(self.with_written_store(&next)?)?;
         let (in_force, forced) = self.in_force(&in_force, &next);
         Ok(Settings {
@@ -185,7 +183,7 @@ impl Files {
 impl Settings {
     /// Those of the `node.toml` at `path`.
     pub fn load(path: &Path) -> Result<Settings, ConfigError> {
-        Files::read(path)?.settings(None)
+        Files::read(path)?.settings()
     }
 }
 
@@ -221,7 +219,7 @@ impl Config {
         LoggedSettings::at(&self.state_dir, &self.cluster.machine)
     }
 
-    /// The node is about to start with these settings. It may become an earlier release, which notes nothing.
+    /// The node is about to start with these settings. Edits count from now on.
     pub fn record_launch(&self) -> io::Result<()> {
         self.logged_settings()
             .record(&self.own, |sources| sources.run.settings = None)

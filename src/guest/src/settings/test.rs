@@ -55,7 +55,7 @@ fn cluster(text: &str) -> Result<Cluster, ConfigError> {
 
 fn node(text: &str) -> Result<Config, ConfigError> {
     let files = Files::of(Source::new("/etc/quorate/node.toml", text))?;
-    Ok(files.settings(None)?.in_force)
+    Ok(files.settings()?.in_force)
 }
 
 /// The cluster as a table of `node.toml`.

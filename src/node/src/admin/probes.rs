@@ -25,7 +25,7 @@ pub struct Plan {
     /// The IPv6 addresses of the nodes and the store.
     #[serde(default)]
     pub hosts_ipv6: Vec<std::net::Ipv6Addr>,
-    /// The nodes answer probes of full size and of IPv6, which those of release 0.3.0 would pass to the guest.
+    /// The nodes answer probes of full size and of IPv6. The responder of release 0.5.0 sends those only if this is set.
     #[serde(default)]
     pub knows_all_probes: bool,
 }

@@ -198,10 +198,7 @@ impl Post {
 
     fn turn(&mut self, (me, nic): (NodeId, u8), plan: &Plan, now: Mono) {
         let address = self.place.floating.unwrap_or(NO_ADDRESS.into());
-        let targets = plan
-            .targets
-            .iter()
-            .filter(|(of, ..)| *of == nic && (address.is_ipv4() || plan.knows_all_probes));
+        let targets = plan.targets.iter().filter(|(of, ..)| *of == nic);
         let targets: BTreeMap<NodeId, Mac> = targets.map(|(_, node, mac)| (*node, Mac(*mac))).collect();
         self.prober.aim(&Vec::from_iter(targets.keys().copied()), plan.is_busy);
         for answer in self.sockets.answers() {
@@ -213,11 +210,7 @@ impl Post {
         }
         let due = self.prober.take_due(now);
         for (node, stamp) in due.probes {
-            let bytes = if plan.knows_all_probes && self.prober.is_first(node) {
-                self.mtu_bytes
-            } else {
-                0
-            };
+            let bytes = if self.prober.is_first(node) { self.mtu_bytes } else { 0 };
             self.sockets
                 .probe(node.0, (address, targets[&node]), (me.0, stamp), bytes);
         }

@@ -97,7 +97,7 @@ mod tests {
             incidents: quorate_history::Line::of([&lost]),
             ..State::default()
         };
-        let text = text(status.into(), Some(recorded), &Durations::default());
+        let text = text(status, Some(recorded), &Durations::default());
         let examples = [
             include_str!("../../../../systemd/examples/quorate-alerts.yml"),
             include_str!("../../../../systemd/examples/grafana.json"),

@@ -111,7 +111,7 @@ pub fn directory_client(address: &str) -> Client {
 
 /// The same, but it waits for an answer during an `outage`, and for the usual minute.
 pub fn patient_directory_client(address: &str, outage: Duration) -> Client {
-    let debian = debian();
+    let debian = debian_on("pc-x86-64"); // both boards have the same directory, and `make test` builds only this one
     let directory = debian.directory();
     let arguments = [
         address,

@@ -29,9 +29,10 @@ fn a_pc_that_has_answered_no_frame_goes_on_and_gets_this_version() {
     let Some(site) = stopped_pcs() else { return };
     let mut nodes = site.start("quiet");
     let log = fs::read_to_string(site.path("quiet-a.log")).unwrap();
-    assert!(log.contains("verifying the entries after it"), "{log}");
+    assert!(log.contains("may compute a different state"), "{log}");
     nodes.type_in(b'x', "4 abcx");
     nodes.restart_last(); // beside nodes that have gone on, and perhaps from the same checkpoint
+    nodes.checkpoint(); // a shadow run from the older one would meet the votes of the former engine
     nodes.record_version();
     nodes.type_in(b'y', "5 abcxy");
 }

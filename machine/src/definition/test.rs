@@ -1,4 +1,5 @@
 use super::*;
+use crate::construction::{board, check};
 use crate::{CpuModel, DefinitionError, HardwareVersion, Pc};
 
 fn pc(version: u8, choices: PcChoices) -> Definition {

@@ -23,7 +23,7 @@ fn a_port_is_closed_under_a_connection_to_another_one() {
     let setup = Setup {
         network_extra: "release = \"vote\"\n",
         cluster_extra: OFTEN,
-        ..Setup::on(StoreKind::BuiltIn)
+        ..Setup::on(StoreKind::Postgres)
     };
     let Some(mut lab) = Lab::start(&setup) else { return };
     let conversation = lab.converse();
@@ -95,7 +95,7 @@ fn linux_gets_a_disk_and_a_nic(kind: GuestKind, guest_extra: &'static str) {
         guest_extra,
         // The end replays the first minute.
         cluster_extra: "\n[checkpoint]\nevery_s = 1\nkeep = 1000\n[[guest.disk]]\nsize_mb = 3\n",
-        ..Setup::on(StoreKind::BuiltIn)
+        ..Setup::on(StoreKind::Postgres)
     };
     let Some(mut lab) = Lab::start(&setup) else { return };
     Terminal::open(&lab, 0).wait_for("quorate# ", 5 * TIMEOUT);
@@ -189,7 +189,7 @@ fn a_pc_gets_a_disk_and_a_nic() {
 
 #[test]
 fn an_edit_of_a_file_outlasts_other_changes() {
-    let Some(mut lab) = Lab::start(&Setup::on(StoreKind::BuiltIn)) else {
+    let Some(mut lab) = Lab::start(&Setup::on(StoreKind::Sqlite)) else {
         return;
     };
     lab.edit(1, "cluster.toml", |text| text.replace("\"all\"", "\"tcp/7\""));
@@ -223,7 +223,7 @@ fn an_edit_of_a_file_outlasts_other_changes() {
 fn of_two_changes_at_once_each_command_says_what_became_of_its_own() {
     let Some(lab) = Lab::start(&Setup {
         nodes: 4,
-        ..Setup::on(StoreKind::BuiltIn)
+        ..Setup::on(StoreKind::Sqlite)
     }) else {
         return;
     };

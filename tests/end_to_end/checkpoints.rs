@@ -15,7 +15,7 @@ const OFTEN_AND_FIXED: &str = "\n[checkpoint]\nevery_s = 1\nkeep = 2\nkeep_s = 0
 pub fn debian_stored_often() -> Setup {
     Setup {
         cluster_extra: OFTEN,
-        ..Setup::debian_on(StoreKind::BuiltIn)
+        ..Setup::debian_on(StoreKind::Postgres)
     }
 }
 
@@ -117,7 +117,7 @@ fn all_nodes_are_killed_and_the_guest_goes_on() {
 fn unchanged_members_answer_after_all_were_killed() {
     let setup = Setup {
         cluster_extra: OFTEN_AND_FIXED,
-        ..Setup::on(StoreKind::BuiltIn)
+        ..Setup::on(StoreKind::Postgres)
     };
     let Some(mut lab) = Lab::start(&setup) else { return };
     let conversation = lab.converse();

@@ -19,7 +19,7 @@ fn start(nodes: usize) -> Option<(Lab, TempDir)> {
     start_preloaded(
         Setup {
             nodes,
-            ..Setup::on(StoreKind::BuiltIn)
+            ..Setup::on(StoreKind::Sqlite)
         },
         "tests/end_to_end/crashes.c",
         lines,

@@ -253,7 +253,7 @@ fn the_clock_is_right_after_an_outage_of_three_minutes() {
 /// As after going on from a saved machine: the real-time clock leaps, and the guest's own service sets Linux' clock by it.
 #[test]
 fn a_clock_is_set_when_the_machine_goes_on_elsewhere() {
-    let Some(lab) = Lab::start(&Setup::debian_on(StoreKind::BuiltIn)) else {
+    let Some(lab) = Lab::start(&Setup::debian_on(StoreKind::Sqlite)) else {
         return;
     };
     let mut shell = Terminal::open(&lab, 0);
@@ -266,7 +266,7 @@ fn a_clock_is_set_when_the_machine_goes_on_elsewhere() {
 
 #[test]
 fn a_panic_is_shown_by_every_node_and_a_reset_starts_it_again() {
-    let Some(lab) = Lab::start(&Setup::debian_on(StoreKind::BuiltIn)) else {
+    let Some(lab) = Lab::start(&Setup::debian_on(StoreKind::Sqlite)) else {
         return;
     };
     let mut shell = Terminal::open(&lab, 0);
@@ -288,7 +288,7 @@ fn a_panic_is_shown_by_every_node_and_a_reset_starts_it_again() {
 
 #[test]
 fn it_reboots_and_powers_off_on_all_nodes_at_once() {
-    let Some(lab) = Lab::start(&Setup::debian_on(StoreKind::BuiltIn)) else {
+    let Some(lab) = Lab::start(&Setup::debian_on(StoreKind::Sqlite)) else {
         return;
     };
     let mut shell = Terminal::open(&lab, 0);

@@ -15,7 +15,7 @@ pub const METRICS: &str = "\n[metrics]\nlisten = \"127.0.0.1:9464\"\n";
 fn setup() -> Setup {
     Setup {
         node_extra: METRICS,
-        ..Setup::on(StoreKind::BuiltIn)
+        ..Setup::on(StoreKind::Postgres)
     }
 }
 

@@ -128,7 +128,7 @@ fn a_damaged_row_stops_the_node_that_needs_it() {
 fn outputs_that_wait_for_votes_come() {
     let setup = Setup {
         cluster_extra: "release = \"vote\"\n",
-        ..Setup::on(StoreKind::BuiltIn)
+        ..Setup::on(StoreKind::Postgres)
     };
     let Some(mut lab) = Lab::start(&setup) else { return };
     let (conversation, begun) = (lab.converse(), Instant::now());

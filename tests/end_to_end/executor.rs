@@ -78,7 +78,7 @@ fn a_stopped_one_is_killed_and_holds_up_no_end() {
 fn it_has_no_key_and_ends_with_its_node() {
     let setup = Setup {
         cluster_extra: OFTEN,
-        ..Setup::on(StoreKind::BuiltIn)
+        ..Setup::on(StoreKind::Sqlite)
     };
     let Some(mut lab) = Lab::start(&setup) else { return };
     let conversation = lab.converse();

@@ -91,7 +91,7 @@ fn sequencer_killed_on_postgres() {
 /// What the survivors repeat of a conversation is what the client did not acknowledge, not all they remember of it.
 #[test]
 fn what_the_client_has_is_not_repeated() {
-    let Some(mut lab) = Lab::start(&Setup::on(StoreKind::BuiltIn)) else {
+    let Some(mut lab) = Lab::start(&Setup::on(StoreKind::Sqlite)) else {
         return;
     };
     let victim = lab.follower(None);
@@ -138,7 +138,7 @@ fn follower_killed_and_restarted() {
 
 #[test]
 fn uplink_cut_and_mended() {
-    let Some(mut lab) = Lab::start(&Setup::on(StoreKind::BuiltIn)) else {
+    let Some(mut lab) = Lab::start(&Setup::on(StoreKind::Postgres)) else {
         return;
     };
     let victim = lab.follower(None);

@@ -43,7 +43,7 @@ fn linux_grows_loses_a_node_and_shrinks() {
         guest: GuestKind::Shell,
         guest_extra: "ram_max_mb = 4096\naware = true\n",
         cluster_extra: OFTEN,
-        ..Setup::on(StoreKind::BuiltIn)
+        ..Setup::on(StoreKind::Postgres)
     };
     let Some(mut lab) = Lab::start(&setup) else { return };
     let mut console = Terminal::open(&lab, 0);

@@ -187,7 +187,7 @@ fn a_fixed_set_of_nodes() {
 
 #[test]
 fn only_who_was_put_out_is_readmitted() {
-    let Some(lab) = Lab::start(&Setup::on(StoreKind::BuiltIn)) else {
+    let Some(lab) = Lab::start(&Setup::on(StoreKind::Sqlite)) else {
         return;
     };
     let refused = |name: &str, code: i32, words: &str| {
@@ -220,7 +220,7 @@ fn who_was_put_out_is_told_of_and_readmitted() {
     let setup = Setup {
         cluster_extra: OFTEN,
         node_extra: Box::leak(node_extra.into_boxed_str()), // as long as the process
-        ..Setup::on(StoreKind::BuiltIn)
+        ..Setup::on(StoreKind::Postgres)
     };
     let Some(mut lab) = Lab::start(&setup) else { return };
     wait_all_well(&lab);

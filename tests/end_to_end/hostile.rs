@@ -101,7 +101,7 @@ fn broken_frames_are_counted_and_harm_nobody() {
     // Under `all`, any bytes are a valid packet of another IP protocol.
     let setup = Setup {
         network_extra: "forward = ['tcp/1-65535', 'udp/1-65535', 'icmp']\n",
-        ..Setup::on(StoreKind::BuiltIn)
+        ..Setup::on(StoreKind::Sqlite)
     };
     let Some(lab) = Lab::start(&setup) else { return };
     let entry = lab.cluster.router.route().node.unwrap();
@@ -164,7 +164,7 @@ fn refused(index: usize, config: &std::path::Path, (code, word): (i32, &str)) {
 
 #[test]
 fn a_second_daemon_is_refused() {
-    let Some(lab) = Lab::start(&Setup::on(StoreKind::BuiltIn)) else {
+    let Some(lab) = Lab::start(&Setup::on(StoreKind::Sqlite)) else {
         return;
     };
     let directory = lab.cluster.node_directory(0);
@@ -190,7 +190,7 @@ fn a_second_daemon_is_refused() {
 /// It would compute something else, and be evicted: it waits until the others are upgraded, too.
 #[test]
 fn a_node_of_another_build_waits_for_the_others() {
-    let Some(mut lab) = Lab::start(&Setup::on(StoreKind::BuiltIn)) else {
+    let Some(mut lab) = Lab::start(&Setup::on(StoreKind::Sqlite)) else {
         return;
     };
     let victim = lab.follower(None);
@@ -244,7 +244,7 @@ fn a_node_follows_no_other_log() {
 /// Its number is another node's: it must not push that one out.
 #[test]
 fn a_node_whose_file_lists_the_nodes_in_another_order_does_not_start() {
-    let Some(mut lab) = Lab::start(&Setup::on(StoreKind::BuiltIn)) else {
+    let Some(mut lab) = Lab::start(&Setup::on(StoreKind::Sqlite)) else {
         return;
     };
     let wrong = lab.follower(None);
@@ -335,7 +335,7 @@ fn a_node_with_another_cluster_key_stays_outside() {
 
 #[test]
 fn unknown_sources_at_the_peer_port_get_nothing() {
-    let Some(lab) = Lab::start(&Setup::on(StoreKind::BuiltIn)) else {
+    let Some(lab) = Lab::start(&Setup::on(StoreKind::Sqlite)) else {
         return;
     };
     let conversation = lab.converse();

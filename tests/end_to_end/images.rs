@@ -113,7 +113,7 @@ fn a_cloud_image_learns_its_name_its_keys_and_its_files() {
     GuestKind::Cloud.settings(); // while there is a way to Debian's packages
     let setup = Setup {
         guest: GuestKind::Cloud,
-        ..Setup::on(StoreKind::BuiltIn)
+        ..Setup::on(StoreKind::Sqlite)
     };
     let Some(mut lab) = Lab::start(&setup) else {
         return skip("no cluster here");

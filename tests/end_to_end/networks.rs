@@ -41,7 +41,7 @@ pub fn udp_echo_of(to: SocketAddr, sizes: &[usize]) {
 fn every_node_has_an_address_of_its_own() {
     let setup = Setup {
         own_addresses: true,
-        ..Setup::on(StoreKind::BuiltIn)
+        ..Setup::on(StoreKind::Sqlite)
     };
     let Some(mut lab) = Lab::start(&setup) else { return };
     let data = bulk::payload(1 << 20);
@@ -120,7 +120,7 @@ fn a_guest_on_a_plain_segment() {
     let setup = Setup {
         mode: "l2",
         egress: "leader",
-        ..Setup::on(StoreKind::BuiltIn)
+        ..Setup::on(StoreKind::Sqlite)
     };
     let Some(mut lab) = Lab::start_nodes(&setup) else {
         return;

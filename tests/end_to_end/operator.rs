@@ -44,7 +44,7 @@ fn all_show(lab: &Lab, consoles: &[Console], text: &str) {
 
 #[test]
 fn consoles_and_resets() {
-    let Some(lab) = Lab::start(&Setup::on(StoreKind::BuiltIn)) else {
+    let Some(lab) = Lab::start(&Setup::on(StoreKind::Sqlite)) else {
         return;
     };
     let mut consoles = [Console::open(&lab, 0), Console::open(&lab, 1)];
@@ -94,7 +94,7 @@ fn packets(file: &std::path::Path, filter: &str) -> usize {
 
 #[test]
 fn captures() {
-    let Some(lab) = Lab::start(&Setup::on(StoreKind::BuiltIn)) else {
+    let Some(lab) = Lab::start(&Setup::on(StoreKind::Sqlite)) else {
         return;
     };
     let node = lab.cluster.router.route().node.unwrap();

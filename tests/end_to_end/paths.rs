@@ -97,7 +97,7 @@ fn of_two_nodes_the_one_with_the_neighbours_serves_and_without_any_both_do() {
 fn of_two_nodes_that_know_no_neighbour_the_one_serves_that_hears_a_client_ask() {
     let setup = Setup {
         nodes: 2,
-        ..Setup::floating(StoreKind::BuiltIn)
+        ..Setup::floating(StoreKind::Sqlite)
     };
     let Some(lab) = Lab::start_nodes(&setup) else { return };
     lab.wait_reached();

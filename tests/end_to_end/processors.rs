@@ -25,7 +25,7 @@ fn linux_gets_processors_and_loses_a_node() {
         guest: GuestKind::Shell,
         guest_extra: "cpus_max = 3\nram_max_mb = 1024\n",
         cluster_extra: OFTEN,
-        ..Setup::on(StoreKind::BuiltIn)
+        ..Setup::on(StoreKind::Postgres)
     };
     let Some(mut lab) = Lab::start(&setup) else { return };
     let mut console = Terminal::open(&lab, 0);
@@ -67,7 +67,7 @@ fn a_pc_gets_processors_and_memory_and_gives_them_back() {
         guest: GuestKind::PcShell,
         guest_extra: "cpus_max = 3\nram_max_mb = '64G'\n",
         cluster_extra: OFTEN,
-        ..Setup::on(StoreKind::BuiltIn)
+        ..Setup::on(StoreKind::Postgres)
     };
     let Some(mut lab) = Lab::start(&setup) else { return };
     let mut console = Terminal::open(&lab, 0);

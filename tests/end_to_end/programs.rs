@@ -314,7 +314,7 @@ fn real_programs_work_through_a_drain_and_the_loss_of_a_host() {
 fn immediate_answers_reach_the_guest_through_every_node() {
     let setup = Setup {
         network_extra: "forward = ['tcp/22', 'tcp/389']\n",
-        ..Setup::debian_on(StoreKind::BuiltIn)
+        ..Setup::debian_on(StoreKind::Sqlite)
     };
     let Some(lab) = Lab::start(&setup) else { return };
     assert_eq!(Guest::log_in().lost_answers(&lab, 120), 0);

@@ -52,7 +52,7 @@ fn pc() -> Setup {
     Setup {
         guest: GuestKind::Custom,
         guest_extra: guest.leak(),
-        ..Setup::on(StoreKind::BuiltIn)
+        ..Setup::on(StoreKind::Postgres)
     }
 }
 

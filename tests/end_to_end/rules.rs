@@ -116,7 +116,7 @@ fn assert_datagram_refused(lab: &Lab) {
 fn rules_map_restrict_and_refuse_and_change_while_the_guest_runs() {
     let setup = Setup {
         network_extra: RULES,
-        ..Setup::floating(StoreKind::BuiltIn)
+        ..Setup::floating(StoreKind::Sqlite)
     };
     let Some(lab) = Lab::start(&setup) else { return };
     sh(&format!("ip -n client addr add {TRUSTED}/24 dev {CLIENT_NIC}"));

@@ -156,7 +156,7 @@ fn people_use_screens_at_all_nodes_and_one_node_dies() {
         guest_extra: "screen = { width = 648, height = 410, seats = 2 }\n",
         cluster_extra: OFTEN,
         node_extra: format!("[vnc]\nlisten = \"127.0.0.1:5900\"\n{files}").leak(),
-        ..Setup::on(StoreKind::BuiltIn)
+        ..Setup::on(StoreKind::Postgres)
     };
     let Some((mut lab, mut console)) = start(setup) else {
         return;

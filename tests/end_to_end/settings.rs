@@ -46,7 +46,7 @@ fn lose(lab: &mut Lab, index: usize) {
 fn often() -> Setup {
     Setup {
         cluster_extra: OFTEN,
-        ..Setup::on(StoreKind::BuiltIn)
+        ..Setup::on(StoreKind::Postgres)
     }
 }
 
@@ -77,7 +77,7 @@ fn of_two_changes_at_once_none_waits_in_vain() {
 /// `quorate web enable` makes a token from that time.
 #[test]
 fn the_status_has_the_machines_time_from_the_first_moment_after_a_cutover() {
-    let Some(lab) = Lab::start(&Setup::on(StoreKind::BuiltIn)) else {
+    let Some(lab) = Lab::start(&Setup::on(StoreKind::Sqlite)) else {
         return;
     };
     let wanted = changed(&lab, |text| text.replace("[\"all\"]", "[\"tcp/7\"]"));

@@ -40,7 +40,7 @@ fn restart_all(lab: &mut Lab) {
 
 #[test]
 fn debian_goes_back_and_forth_between_its_snapshots() {
-    let Some(mut lab) = Lab::start(&Setup::debian_on(StoreKind::BuiltIn)) else {
+    let Some(mut lab) = Lab::start(&Setup::debian_on(StoreKind::Sqlite)) else {
         return;
     };
     for (node, word) in ["first", "second"].into_iter().enumerate() {

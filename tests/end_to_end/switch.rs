@@ -97,7 +97,7 @@ fn the_address_moves(lab: &mut Lab, answers_as: impl Fn(usize, Mac)) {
 
 #[test]
 fn neighbours_and_hosts_reach_a_floating_address() {
-    let Some(mut lab) = floating(&Setup::floating(StoreKind::BuiltIn)) else {
+    let Some(mut lab) = floating(&Setup::floating(StoreKind::Sqlite)) else {
         return;
     };
     for address in ADDRESSES {
@@ -194,7 +194,7 @@ pub fn bridged_on(nodes: usize, guest: GuestKind) -> Option<Lab> {
         mode: "l2",
         egress: "leader",
         network_extra: "bridge = 'br0'\n",
-        ..Setup::on(StoreKind::BuiltIn)
+        ..Setup::on(StoreKind::Sqlite)
     })?;
     sh(&format!("ip -n client addr add 10.77.0.9/24 dev {CLIENT_NIC}"));
     Some(lab)

@@ -76,7 +76,7 @@ pub fn has_ended(pid: u32) -> bool {
 
 #[test]
 fn a_connection_lives_through_an_upgrade_and_a_rollback() {
-    let Some(mut lab) = start(StoreKind::BuiltIn, EVERY_SECOND) else {
+    let Some(mut lab) = start(StoreKind::Postgres, EVERY_SECOND) else {
         return;
     };
     let conversation = lab.converse();
@@ -153,7 +153,7 @@ fn handover_time(lab: &Lab, index: usize) -> Duration {
 #[test]
 fn a_cutover_withdraws_no_route() {
     const CUTOVERS: usize = 6;
-    let Some(lab) = start(StoreKind::BuiltIn, EVERY_SECOND) else {
+    let Some(lab) = start(StoreKind::Postgres, EVERY_SECOND) else {
         return;
     };
     let conversation = lab.converse();
@@ -184,7 +184,7 @@ fn a_version_that_differs_or_a_node_that_was_away_takes_the_whole_state() {
     create_key_file(&file).unwrap();
     let (public, key) = (read_operator_key(&file).unwrap().public(), file.to_str().unwrap());
     let settings = format!("{NEVER}[[operator]]\nname = \"alice\"\nkey = \"{public}\"\n");
-    let Some(mut lab) = start(StoreKind::BuiltIn, settings.leak()) else {
+    let Some(mut lab) = start(StoreKind::Sqlite, settings.leak()) else {
         return;
     };
     fails(&lab, &["--try", "2.0", "--key", "/nowhere"], 77, "only an operator");
@@ -209,7 +209,7 @@ fn a_version_that_differs_or_a_node_that_was_away_takes_the_whole_state() {
 
 #[test]
 fn a_version_that_fails_does_not_lose_the_machine() {
-    let Some(lab) = start(StoreKind::BuiltIn, EVERY_SECOND) else {
+    let Some(lab) = start(StoreKind::Sqlite, EVERY_SECOND) else {
         return;
     };
     let conversation = lab.converse();
@@ -267,7 +267,7 @@ fn nodes_in_different_cities_cut_over() {
 #[test]
 #[ignore = "make test-all"]
 fn successors_that_hang_and_die() {
-    let Some(lab) = start(StoreKind::BuiltIn, EVERY_SECOND) else {
+    let Some(lab) = start(StoreKind::Postgres, EVERY_SECOND) else {
         return;
     };
     let conversation = lab.converse();
@@ -306,7 +306,7 @@ fn successors_that_hang_and_die() {
 #[test]
 #[ignore = "make test-all"]
 fn checkpoints_go_on_after_all_nodes_took_the_whole_state() {
-    let Some(mut lab) = start(StoreKind::BuiltIn, EVERY_SECOND) else {
+    let Some(mut lab) = start(StoreKind::Postgres, EVERY_SECOND) else {
         return;
     };
     let conversation = lab.converse();
@@ -363,7 +363,7 @@ fn the_shadow_of_an_earlier_shadow_run_does_not_take_over() {
 
 #[test]
 fn settings_that_change_during_the_shadow_run_end_it() {
-    let Some(lab) = start(StoreKind::BuiltIn, EVERY_SECOND) else {
+    let Some(lab) = start(StoreKind::Sqlite, EVERY_SECOND) else {
         return;
     };
     lab.prints(0, &["upgrade", "--try", "2.0"]);

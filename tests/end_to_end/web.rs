@@ -120,7 +120,7 @@ fn shows_all_keys(page: &Page, prefix: &str) {
 #[test]
 fn two_people_type_while_nodes_hang_and_die() {
     let secrets = Secrets::new();
-    let Some((mut lab, browser)) = secrets.start(Setup::on(StoreKind::BuiltIn), false) else {
+    let Some((mut lab, browser)) = secrets.start(Setup::on(StoreKind::Postgres), false) else {
         return;
     };
     let pages = two_people(&secrets, &lab, &browser, [lab.follower(None), lab.sequencer()]);
@@ -162,7 +162,7 @@ fn only_a_valid_token_opens_the_console() {
     let secrets = Secrets::new();
     let setup = Setup {
         nodes: 1,
-        ..Setup::on(StoreKind::BuiltIn)
+        ..Setup::on(StoreKind::Sqlite)
     };
     let Some((lab, browser)) = secrets.start(setup, true) else {
         return;
@@ -444,7 +444,7 @@ fn two_people_share_a_screen_and_look_back() {
     let setup = Setup {
         guest: GuestKind::Shell,
         guest_extra: "screen = { width = 640, height = 480 }\n",
-        ..Setup::on(StoreKind::BuiltIn)
+        ..Setup::on(StoreKind::Sqlite)
     };
     let Some((mut lab, browser)) = secrets.start(setup, true) else {
         return;
@@ -548,7 +548,7 @@ fn the_screen_follows_the_mode_of_a_vga() {
 /// The browser talks to a node with the portable TLS, and others load their new keys with the usual one.
 #[test]
 fn one_command_turns_the_console_on() {
-    let Some((mut lab, _files)) = start_wrapped(Setup::on(StoreKind::BuiltIn), &portable_tls_on(1)) else {
+    let Some((mut lab, _files)) = start_wrapped(Setup::on(StoreKind::Sqlite), &portable_tls_on(1)) else {
         return;
     };
     lab.fails(0, &["web", "token"], 78, "quorate web enable");

@@ -104,7 +104,7 @@ def run_all(tests: list[Test], journal: Journal) -> None:
             time.sleep(0.01)
             if waiting.running:
                 contended_until = time.monotonic()
-            for lane, it in [(lane, it) for lane in both for it in lane.running]:
+            for lane, it in [(own, test) for own in both for test in own.running]:
                 if outcome := it.outcome(contended_until if lane.is_idle else 0):
                     lane.running.remove(it)
                     lane.free_slots += it.slots

@@ -63,6 +63,12 @@ pub fn is_former(version: &Version) -> bool {
     version.as_str() == FORMER
 }
 
+/// Whether `version` computes the same states from a log as this program.
+#[must_use]
+pub fn computes_alike(version: &Version) -> bool {
+    version == self::version() || COMPATIBLE.contains(&version.as_str())
+}
+
 /// Whether `name`, which may end in `+BUILD`, is that of a version before [`OLDEST_LIVE`].
 #[must_use]
 pub fn is_too_old(name: &str) -> bool {
@@ -93,7 +99,7 @@ pub fn replace_former(replaces: bool) {
 #[must_use]
 pub fn runs(version: &Version) -> bool {
     let replaces = || REPLACES_FORMER.load(Ordering::Relaxed) || !former_program().exists();
-    let stands_in = || COMPATIBLE.contains(&version.as_str()) && !program_of(version.as_str()).exists();
+    let stands_in = || computes_alike(version) && !program_of(version.as_str()).exists();
     version == self::version() || is_former(version) && replaces() || stands_in()
 }
 

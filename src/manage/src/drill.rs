@@ -194,10 +194,13 @@ impl<'a> Drill<'a> {
         }
         if !self.site.members().is_empty() {
             let paused = match asked_at.elapsed() < BEGINS_WITHIN {
-                true => self.runtime.block_on(self.hosts.pause(&host)),
+                true => self
+                    .runtime
+                    .block_on(self.hosts.pause(&host))
+                    .map_err(|it| it.to_string()),
                 false => Err("this command was held up".to_owned()),
             };
-            let fix = "if it runs an earlier version, restart its service quorate-store@; then run the drill again";
+            let fix = "look at `quorate status`, and run the drill again when that member answers";
             let failed = |why| {
                 Failure::new(
                     Exit::Temporary,

@@ -229,20 +229,30 @@ pub enum BlockError {
     OtherBytes,
 }
 
+/// Why a checkpoint's description cannot be unpacked.
+#[derive(Debug, thiserror::Error)]
+pub enum DescriptionError {
+    /// It is no stream of zstd, or an incomplete one.
+    #[error("its description: {0}")]
+    Broken(#[from] io::Error),
+    /// No guest has so much to describe.
+    #[error("its description is longer than {DESCRIPTION_BYTES_MAX} bytes")]
+    TooLong,
+}
+
 /// A checkpoint's description, as it was before it was compressed.
-pub fn description(header: &Header) -> Result<Vec<u8>, String> {
+pub fn description(header: &Header) -> Result<Vec<u8>, DescriptionError> {
     unpack(&header.description)
 }
 
 /// The same of a description without its header.
-pub fn unpack(packed: &[u8]) -> Result<Vec<u8>, String> {
-    let broken = |error: io::Error| format!("its description: {error}");
-    let decoder = zstd::Decoder::new(packed).map_err(broken)?;
+pub fn unpack(packed: &[u8]) -> Result<Vec<u8>, DescriptionError> {
+    let decoder = zstd::Decoder::new(packed)?;
     let mut description = Vec::new();
     let mut limited = decoder.take(DESCRIPTION_BYTES_MAX + 1);
-    limited.read_to_end(&mut description).map_err(broken)?;
+    limited.read_to_end(&mut description)?;
     if limited.limit() == 0 {
-        return Err(format!("its description is longer than {DESCRIPTION_BYTES_MAX} bytes"));
+        return Err(DescriptionError::TooLong);
     }
     Ok(description)
 }
@@ -321,7 +331,7 @@ mod tests {
         assert!(description(&header(compressed.clone())).expect("whole") == flows);
         let cut = compressed[..compressed.len() / 2].to_vec();
         let error = description(&header(cut)).expect_err("half of it is missing");
-        assert!(error.starts_with("its description: "), "{error}");
+        assert!(matches!(error, DescriptionError::Broken(_)), "{error}");
         assert!(description(&header(vec![1, 2, 3])).is_err());
     }
 }

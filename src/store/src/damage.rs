@@ -16,7 +16,7 @@ pub async fn damage(store: &impl Store, index: Index) -> Result<Option<String>, 
         return Ok(Some("it is gone".into()));
     };
     if let Err(what) = description(&header) {
-        return Ok(Some(what));
+        return Ok(Some(what.to_string()));
     }
     let unknown = |place: &Place| {
         format!(

@@ -84,12 +84,11 @@ impl Hosts {
     ///
     /// # Errors
     /// Why it may not have done so.
-    pub async fn pause(&self, name: &str) -> Result<(), String> {
+    pub async fn pause(&self, name: &str) -> Result<(), impl std::error::Error + use<>> {
         let Way::Members(client) = &self.way else { return Ok(()) };
         let Some(member) = client.url().position(name) else {
             return Ok(());
         };
-        let answer = service::request(client, member, &service::Request::Pause, PAUSES_WITHIN).await;
-        answer.map_err(|refusal| refusal.to_string())
+        service::request(client, member, &service::Request::Pause, PAUSES_WITHIN).await
     }
 }

@@ -33,7 +33,7 @@ pub(super) fn check_digest(
     let assembly = GuestAssembly::new(
         &files.definition(cluster, genesis),
         &networks(cluster),
-        &unpack(description)?,
+        &unpack(description).map_err(|error| error.to_string())?,
     );
     let (mut assembly, mut hashed) = (assembly.map_err(|error| misfit(&error))?, Hashed::default());
     for place in places {

@@ -250,7 +250,7 @@ pub async fn described(store: &impl Store, index: Index) -> Result<(Header, Vec<
     let damaged = |what: String| LoadError::Damaged { index, what };
     let header = store.header(index).await?;
     let header = header.ok_or_else(|| damaged("there is no such checkpoint".into()))?;
-    let description = description(&header).map_err(damaged)?;
+    let description = description(&header).map_err(|error| damaged(error.to_string()))?;
     Ok((header, description))
 }
 

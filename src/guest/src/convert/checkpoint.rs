@@ -68,7 +68,7 @@ pub(super) async fn load(
     let damaged = |what: String| ConvertError::Checkpoint { index, what };
     let refused = |error| refusal(index, error);
     let header = store.header(machine, index).await?;
-    let encoded = description(&header).map_err(damaged)?;
+    let encoded = description(&header).map_err(|error| damaged(error.to_string()))?;
     let (described, cluster_state) = postcard::take_from_bytes::<Description<'_>>(&encoded)
         .map_err(|error| damaged(format!("its description: {error}")))?;
     if (described.applied, described.chain) != (index, at.chain) {

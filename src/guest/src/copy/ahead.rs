@@ -99,20 +99,6 @@ pub(crate) struct Ahead {
 }
 
 impl Ahead {
-    /// The draft of `guest` after `entry`; see [`Draft::take`].
-    #[cfg(test)]
-    pub(crate) fn take(
-        &mut self,
-        copy: &LocalCopy,
-        (guest, entry): (&mut Guest, &Entry),
-        digest: StateDigest,
-        base: Option<(Index, &Mark)>,
-        record: &mut Record,
-    ) -> Taken {
-        let begun = Begun::new(copy, (guest, entry), move || Some(digest), base, record);
-        self.finish(copy, begun, || true, || true).expect("it always goes on")
-    }
-
     /// Adds the blocks and the digest. After each write to the file, it asks whether it `goes_on`.
     /// While the digest is late, it asks whether it `waits`.
     pub(super) fn finish(
@@ -196,11 +182,8 @@ fn wait_for_digest(rest: &mut dyn Rest, waits: impl Fn() -> bool) -> Option<[u8;
 }
 
 /// The guest's page cache has what it has written to its disks.
-/// Release 0.2.0 takes a slot with two owners for damage, and runs with no listed copy.
 fn on_disks<'a>(copy: &LocalCopy, blocks: &'a [(Place, Lent)]) -> BTreeMap<[u8; 32], &'a Lent> {
-    let shared = blocks
-        .iter()
-        .filter(|(_, lent)| copy.is_listed() && lent.number_in(&copy.slots).is_some());
+    let shared = blocks.iter().filter(|(_, lent)| lent.number_in(&copy.slots).is_some());
     shared.map(|(place, lent)| (place.hash, lent)).collect()
 }
 

@@ -126,7 +126,8 @@ impl Site {
         let state = node.guest.current_digest();
         let base = node.mark.as_ref().map(|(index, mark)| (*index, mark));
         let at = (&mut node.guest, &entry);
-        let taken = node.ahead.take(&node.copy, at, state, base, &mut Record::default());
+        let begun = super::ahead::Begun::new(&node.copy, at, move || Some(state), base, &mut Record::default());
+        let taken = node.ahead.finish(&node.copy, begun, || true, || true).unwrap();
         node.mark = Some((entry.index, node.guest.mark()));
         assert!(store_draft(&self.store, uploader, &taken.snapshot).await.unwrap());
         assert!(self.store.raise(entry.index, AGREED).await.unwrap());

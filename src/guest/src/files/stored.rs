@@ -215,7 +215,7 @@ pub async fn fetch(store: &AnyLog, folder: &Path, mut progress: impl FnMut(u64))
     };
     let header = store.header(header.index).await?.ok_or_else(taken)?;
     let damaged = |what: String| StoredError::Files(format!("the guest's files in the database are damaged: {what}"));
-    let description = quorate_store::checkpoints::description(&header).map_err(damaged)?;
+    let description = quorate_store::checkpoints::description(&header).map_err(|error| damaged(error.to_string()))?;
     let (files, rest): (Vec<GuestFile>, _) =
         postcard::take_from_bytes(&description).map_err(|error| damaged(error.to_string()))?;
     let version = rest.first().copied().unwrap_or(1);

@@ -123,7 +123,12 @@ pub fn begin(
         }
     };
     let own = quorate_host::build::version();
-    if let Some(ran) = rebuilt.guest().cluster_state().version().filter(|ran| *ran != own) {
+    if let Some(ran) = rebuilt
+        .guest()
+        .cluster_state()
+        .version()
+        .filter(|ran| !quorate_host::build::computes_alike(ran))
+    {
         tracing::warn!(%ran, %own, "a different version executed these entries: only that version is sure to compute the same state");
     }
     Ok(rebuilt)

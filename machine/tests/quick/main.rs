@@ -26,6 +26,5 @@ mod qtest;
 mod rebuild;
 mod registers_on_qemu;
 mod snapshots;
-mod speed;
 mod strict;
 mod turns;

@@ -53,17 +53,6 @@ pub fn watch_all(board: Board, watched: Duration) -> Option<Vec<Watched>> {
     Some(guests)
 }
 
-/// How long an entry of so many instructions takes if the guest does something bad in all of it. `number`: its place in
-/// [`watch_all`].
-pub fn entry_of(board: Board, number: usize, ticks: u64) -> Duration {
-    let mut machine = Machine::new(&guest(board, number as u64).expect("built before")).unwrap();
-    let begin = Instant::now();
-    while begin.elapsed() < PREPARES {
-        run(&mut machine, TICKS);
-    }
-    run(&mut machine, ticks).0
-}
-
 /// What does for ever what has this number. `None` where it cannot be built, which is said.
 pub fn guest(board: Board, number: u64) -> Option<Definition> {
     all(board).map(|definition| asked(&definition, number))

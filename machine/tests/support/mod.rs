@@ -318,3 +318,9 @@ pub fn printed(outputs: &Outputs) -> String {
         .map(|line| String::from_utf8(line.bytes.clone()).unwrap())
         .collect()
 }
+
+/// How many times the usual work a long comparison does: `QUORATE_ROUNDS`, or else 1.
+#[allow(clippy::disallowed_methods)] // a setting of the test run
+pub fn rounds() -> usize {
+    std::env::var("QUORATE_ROUNDS").map_or(1, |text| text.parse().expect("QUORATE_ROUNDS is a number"))
+}

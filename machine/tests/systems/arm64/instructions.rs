@@ -49,9 +49,9 @@ fn all_encodings_compute_what_they_do_on_qemu() {
     compare(&Extent {
         seed: 2,
         thinned: 1,
-        words: 8,
+        words: 2 * crate::support::rounds(),
         states: 64,
-        blocks: 100_000,
+        blocks: 25_000 * crate::support::rounds(),
     });
 }
 

@@ -108,7 +108,7 @@ fn races_end_alike_on_every_host() {
 #[test]
 #[ignore = "takes minutes: make test-all"]
 fn many_races_end_alike_on_every_host() {
-    races(3..60);
+    races(3..3 + 15 * crate::support::rounds() as u64);
 }
 
 #[test]

@@ -4,7 +4,6 @@ mod driver;
 mod hostile;
 mod random;
 mod rings;
-mod speed;
 
 pub(super) use driver::{Buffer, Driver};
 

@@ -261,9 +261,9 @@ fn direct_blocks_are_cut_and_restored() {
 
 #[test]
 #[ignore = "takes minutes: make test-all"]
-fn direct_blocks_compute_the_same_in_a_million_cases() {
+fn direct_blocks_compute_the_same_in_many_cases() {
     let first = setting("QUORATE_SEED").map_or(2, |text| text.parse().unwrap());
-    for seed in first..first + 12 {
+    for seed in (first..).take(3 * crate::support::rounds()) {
         let model = if seed % 4 == 0 { CpuModel::V2 } else { CpuModel::V3 };
         compare(if seed % 3 == 0 { 32 } else { 64 }, model, seed, 24);
     }

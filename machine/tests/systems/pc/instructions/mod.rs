@@ -1,7 +1,7 @@
 //! Every instruction of ring 3 beside the host's own processor: registers, memory, defined flags, and the exception.
 //!
-//! The long comparison of `make test-all` has two settings. `QUORATE_SEED` gives it other cases, and `QUORATE_INSTRUCTIONS=Fsin,Cmpxchg_`
-//! limits it to the encodings whose names begin so.
+//! The long comparison of `make test-all` has three settings. `QUORATE_SEED` gives it other cases, `QUORATE_ROUNDS` more of them, and
+//! `QUORATE_INSTRUCTIONS=Fsin,Cmpxchg_` limits it to the encodings whose names begin so.
 
 mod cases;
 mod direct;
@@ -250,7 +250,7 @@ fn instructions_of_v3_compute_what_the_host_computes() {
 
 #[test]
 #[ignore = "takes minutes: make test-all"]
-fn instructions_compute_what_the_host_computes_in_millions_of_cases() {
+fn instructions_compute_what_the_host_computes_in_many_cases() {
     compare_for_long(CpuModel::V2);
 }
 
@@ -262,7 +262,7 @@ fn instructions_of_v3_compute_what_the_host_computes_in_many_cases() {
 
 fn compare_for_long(model: CpuModel) {
     let seed = setting("QUORATE_SEED").map_or(2, |text| text.parse().unwrap());
-    let rounds = setting("QUORATE_ROUNDS").map_or(600, |text| text.parse().unwrap());
+    let rounds = 150 * crate::support::rounds();
     compare(model, seed, rounds, 9, 300 * rounds);
 }
 

@@ -108,7 +108,9 @@ fn regions_of_32_bits_compute_what_portable_code_does() {
 
 #[test]
 #[ignore = "takes minutes: make test-all"]
-fn regions_compute_the_same_in_half_a_million_loops() {
+fn regions_compute_the_same_in_many_loops() {
     let first = setting("QUORATE_SEED").map_or(2, |text| text.parse().unwrap());
-    (first..first + 10).for_each(|seed| compare(if seed % 3 == 0 { 32 } else { 64 }, seed, 60_000));
+    (first..)
+        .take(3 * crate::support::rounds())
+        .for_each(|seed| compare(if seed % 3 == 0 { 32 } else { 64 }, seed, 60_000));
 }

@@ -6,7 +6,7 @@ use harness::lab::busy::BusyGuest;
 use harness::lab::guests::in_default_guest;
 use quorate_protocol::replica::Readiness;
 
-use crate::evict::{DIVERGENCE, wait_for_end};
+use crate::evict::DIVERGENCE;
 
 fn checkpoint(lab: &Lab, node: usize) -> u64 {
     lab.cluster.status(node).unwrap().checkpoint.unwrap().index
@@ -52,8 +52,7 @@ fn votes_in_turns_find_wrong_bits_and_checkpoints_come_when_somebody_needs_one()
     assert!(checkpoint(&lab, 2) > end);
 
     flip_bits(lab.cluster.pid(2).unwrap());
-    assert_eq!(wait_for_end(&mut lab, 2).0, Some(DIVERGENCE));
-    lab.cluster.kill(2);
+    assert_eq!(lab.wait_for_end(2), Some(DIVERGENCE));
     lab.assert_digests_equal();
 }
 
@@ -76,6 +75,6 @@ fn a_backup_and_a_planned_stop_get_a_checkpoint_that_the_budget_would_not_give()
     assert!(lab.json(0, "status")["writes"][0]["bytes_per_day"].as_u64() > Some(0));
     let end = work(&lab);
     lab.cluster.terminate(1);
-    assert_eq!(wait_for_end(&mut lab, 1).0, Some(0));
+    assert_eq!(lab.wait_for_end(1), Some(0));
     assert!(checkpoint(&lab, 0) > end);
 }

@@ -4,26 +4,21 @@ use std::fs;
 use std::io::{Read, Write};
 use std::time::Duration;
 
-use harness::lab::{GuestKind, Lab, Setup, StoreKind, TIMEOUT, guest};
+use harness::by_seed;
+use harness::lab::{GuestKind, Lab, Setup, TIMEOUT, guest};
 use harness::terminal::Terminal;
 use quorate_demo::client::{connect, get};
 use quorate_demo::topology::{SECOND_TAP, node, output};
 use quorate_guest::settings::Config;
 
-use crate::checkpoints::{OFTEN, wait_for_checkpoints};
-
-fn restart(lab: &mut Lab, index: usize) {
-    lab.cluster.kill(index);
-    lab.cluster.start_node(index).unwrap();
-    lab.cluster.wait_ready(TIMEOUT).unwrap();
-}
+use crate::checkpoints::OFTEN;
 
 #[test]
 fn a_port_is_closed_under_a_connection_to_another_one() {
     let setup = Setup {
         network_extra: "release = \"vote\"\n",
         cluster_extra: OFTEN,
-        ..Setup::on(StoreKind::Postgres)
+        ..Setup::default()
     };
     let Some(mut lab) = Lab::start(&setup) else { return };
     let conversation = lab.converse();
@@ -44,13 +39,13 @@ fn a_port_is_closed_under_a_connection_to_another_one() {
     assert_eq!(lab.cluster.status(0).unwrap().upgrade.trial, None);
 
     // The log counts, not the file; but only for a node that has agreed to this log before.
-    lab.cluster.kill(1);
+    lab.cluster.kill_node(1);
     fs::remove_file(lab.cluster.node_directory(1).join("test.log-id")).unwrap();
     lab.edit(1, "cluster.toml", |text| text.replace("\"all\"", "\"udp/9\""));
     lab.fails(1, &["run"], 78, "a new node must have the settings of the log");
     lab.edit(1, "cluster.toml", |text| text.replace("\"udp/9\"", "\"all\""));
-    restart(&mut lab, 1);
-    restart(&mut lab, 0);
+    lab.restart(&[1]);
+    lab.restart(&[0]);
     lab.prefer(0);
     get(guest(80), "/status.json").unwrap();
     assert!(
@@ -59,9 +54,9 @@ fn a_port_is_closed_under_a_connection_to_another_one() {
     );
 
     lab.edit(1, "cluster.toml", only_echo);
-    lab.cluster.kill(2);
+    lab.cluster.kill_node(2);
     let is_unlisted = || lab.prints(0, &["status"]).contains("lost");
-    lab.cluster.wait_for("its loss", TIMEOUT, is_unlisted).unwrap();
+    lab.wait("its loss", is_unlisted);
     let mut web = connect(guest(80)).unwrap();
     assert!(lab.prints(0, &["config", "apply", "--dry-run"]).contains(line));
     let pid = |lab: &Lab| lab.cluster.status(0).unwrap().upgrade.pid;
@@ -72,8 +67,7 @@ fn a_port_is_closed_under_a_connection_to_another_one() {
     web.write_all(b"GET / HTTP/1.0\r\n\r\n").unwrap();
     assert!(web.read(&mut [0]).is_err(), "also for who is connected");
     // Also for a node that has missed the change, and has the old file.
-    lab.cluster.start_node(2).unwrap();
-    lab.cluster.wait_ready(TIMEOUT).unwrap();
+    lab.bring_up(&[2]);
     lab.prefer(2);
     assert!(get(guest(80), "/status.json").is_err());
 
@@ -84,18 +78,18 @@ fn a_port_is_closed_under_a_connection_to_another_one() {
         75,
         "network.gateway can change in this way only while the guest is off",
     );
-    let transcript = conversation.finish();
-    assert_eq!((transcript.broken.as_deref(), transcript.bytes_lost()), (None, 0));
-    lab.assert_digests_equal();
+    lab.assert_survived(conversation);
 }
 
-fn linux_gets_a_disk_and_a_nic(kind: GuestKind, guest_extra: &'static str) {
+#[test]
+fn linux_gets_a_disk_and_a_nic() {
+    let (kind, guest_extra) = by_seed([(GuestKind::PcShell, ""), (GuestKind::Shell, "cpus = 2\n")]);
     let setup = Setup {
         guest: kind,
         guest_extra,
         // The end replays the first minute.
         cluster_extra: "\n[checkpoint]\nevery_s = 1\nkeep = 1000\n[[guest.disk]]\nsize_mb = 3\n",
-        ..Setup::on(StoreKind::Postgres)
+        ..Setup::default()
     };
     let Some(mut lab) = Lab::start(&setup) else { return };
     Terminal::open(&lab, 0).wait_for("quorate# ", 5 * TIMEOUT);
@@ -104,14 +98,13 @@ fn linux_gets_a_disk_and_a_nic(kind: GuestKind, guest_extra: &'static str) {
     // Until the log has settings, only a host's file can name the images.
     let file = lab.cluster.node_directory(0).join("cluster.toml");
     let whole = fs::read_to_string(&file).unwrap();
-    lab.cluster.kill(0);
+    lab.cluster.kill_node(0);
     lab.edit(0, "cluster.toml", |text| {
         text.replace("[[guest.disk]]\nsize_mb = 3\n", "")
     });
     lab.fails(0, &["run"], 78, "the settings only");
     fs::write(&file, whole).unwrap();
-    lab.cluster.start_node(0).unwrap();
-    lab.cluster.wait_ready(TIMEOUT).unwrap();
+    lab.bring_up(&[0]);
 
     let image = lab.cluster.node_directory(0).join("../data.img");
     fs::write(&image, "new disk".repeat(128)).unwrap();
@@ -149,8 +142,8 @@ fn linux_gets_a_disk_and_a_nic(kind: GuestKind, guest_extra: &'static str) {
     shell.wait("4096 sectors");
 
     // From checkpoints that build on those before the changes.
-    wait_for_checkpoints(&lab, 2);
-    restart(&mut lab, 1);
+    lab.wait_for_checkpoints(2);
+    lab.restart(&[1]);
     ping(&lab);
     lab.assert_digests_equal();
     let out = image.with_extension("out");
@@ -170,26 +163,15 @@ fn linux_gets_a_disk_and_a_nic(kind: GuestKind, guest_extra: &'static str) {
     lab.edit(0, "cluster.toml", |text| {
         text[..text.rfind("[[guest.disk]]").unwrap()].into()
     });
-    restart(&mut lab, 0);
+    lab.restart(&[0]);
     assert!(lab.log(0).contains("other hardware than this host's settings"));
     lab.assert_digests_equal();
     lab.fails(0, &["guest", "apply"], 75, "only while the guest is off");
 }
 
 #[test]
-fn linux_with_two_processors_gets_a_disk_and_a_nic() {
-    linux_gets_a_disk_and_a_nic(GuestKind::Shell, "cpus = 2\n");
-}
-
-#[test]
-#[ignore = "make test-all"]
-fn a_pc_gets_a_disk_and_a_nic() {
-    linux_gets_a_disk_and_a_nic(GuestKind::PcShell, "");
-}
-
-#[test]
 fn an_edit_of_a_file_outlasts_other_changes() {
-    let Some(mut lab) = Lab::start(&Setup::on(StoreKind::Sqlite)) else {
+    let Some(mut lab) = Lab::start(&Setup::default()) else {
         return;
     };
     lab.edit(1, "cluster.toml", |text| text.replace("\"all\"", "\"tcp/7\""));
@@ -206,9 +188,7 @@ fn an_edit_of_a_file_outlasts_other_changes() {
     lab.edit(1, "cluster.toml", |text| {
         text.replace("\"tcp/7\"]", "\"tcp/7\"]\nbypass_firewall = false")
     });
-    lab.cluster.kill(1);
-    lab.cluster.start_node(1).unwrap();
-    lab.cluster.wait_ready(harness::lab::TIMEOUT).unwrap();
+    lab.restart(&[1]);
     assert!(
         lab.prints(1, &["config", "apply"])
             .contains("+ network.bypass_firewall = false")
@@ -223,7 +203,7 @@ fn an_edit_of_a_file_outlasts_other_changes() {
 fn of_two_changes_at_once_each_command_says_what_became_of_its_own() {
     let Some(lab) = Lab::start(&Setup {
         nodes: 4,
-        ..Setup::on(StoreKind::Sqlite)
+        ..Setup::default()
     }) else {
         return;
     };

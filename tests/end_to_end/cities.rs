@@ -5,7 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use etherparse::{SlicedPacket, TransportSlice};
-use harness::lab::{Lab, Setup, TIMEOUT, guest};
+use harness::echo::assert_whole;
+use harness::lab::{Lab, Setup, guest};
 use quorate_demo::client::{Conversation, Pace};
 
 use crate::demo;
@@ -51,9 +52,9 @@ fn a_packet_that_is_lost_between_two_cities_holds_nothing_up() {
             .iter()
             .all(|peer| peer.traffic.round_trip_us >= Some(APART_MS * 1000))
     };
-    lab.cluster.wait_for("round trips", TIMEOUT, is_measured).unwrap();
+    lab.wait("round trips", is_measured);
     let is_deep = || lab.cluster.status(sequencer).unwrap().append_depth == 16;
-    lab.cluster.wait_for("sessions", TIMEOUT, is_deep).unwrap();
+    lab.wait("sessions", is_deep);
     let status = lab.prints(follower, &["status"]);
     assert!(
         status.contains("round trip 4") && status.contains("Mbit/s out"),
@@ -78,11 +79,8 @@ fn a_packet_that_is_lost_between_two_cities_holds_nothing_up() {
             },
         );
         let conversation = Conversation::start(guest(7), 64, Pace::WhenBack).unwrap();
-        lab.cluster
-            .wait_for("echoes", TIMEOUT, || conversation.echoes() >= ECHOES)
-            .unwrap();
-        let transcript = conversation.finish();
-        assert_eq!((&transcript.broken, transcript.bytes_lost()), (&None, 0));
+        lab.wait("echoes", || conversation.echoes() >= ECHOES);
+        let transcript = assert_whole(conversation);
         assert!(segments.load(Ordering::Relaxed) > 10 * LOST_ONE_IN, "few were lost");
         let late = Duration::from_millis(3 * APART_MS - 5);
         transcript.echoes.iter().filter(|echo| echo.round_trip > late).count()

@@ -3,15 +3,14 @@
 use std::net::UdpSocket;
 use std::time::Instant;
 
+use harness::echo::assert_whole;
 use harness::lab::gray::start_preloaded;
-use harness::lab::{Lab, Setup, StoreKind, TIMEOUT};
+use harness::lab::{Lab, Setup, TIMEOUT};
 use quorate_demo::topology::inside;
 use quorate_protocol::replica::Readiness;
 use tempfile::TempDir;
 
-use crate::paths::{assert_whole, stream};
-
-const DIVERGENCE: i32 = 70;
+use crate::evict::DIVERGENCE;
 
 /// Each node crashes on `a` always, on `f` in its first process, and on its own number.
 fn start(nodes: usize) -> Option<(Lab, TempDir)> {
@@ -19,7 +18,7 @@ fn start(nodes: usize) -> Option<(Lab, TempDir)> {
     start_preloaded(
         Setup {
             nodes,
-            ..Setup::on(StoreKind::Sqlite)
+            ..Setup::default()
         },
         "tests/end_to_end/crashes.c",
         lines,
@@ -59,7 +58,7 @@ fn is_ready(lab: &Lab, index: usize) -> bool {
 #[test]
 fn the_guest_outlives_one_crash_of_all_nodes_and_after_two_it_waits_for_a_reset() {
     let Some((mut lab, _files)) = start(3) else { return };
-    let conversation = stream(lab.guest(7));
+    let conversation = lab.converse();
     lab.goes_on(&conversation);
     let all_back = |lab: &mut Lab, crashes: &[usize]| (0..3).all(|index| crashes[index] > 0 && is_ready(lab, index));
     assert_eq!(crash(&mut lab, 'f', all_back), [1; 3]);
@@ -85,7 +84,7 @@ fn the_guest_outlives_one_crash_of_all_nodes_and_after_two_it_waits_for_a_reset(
 #[test]
 fn a_node_that_crashes_alone_does_not_stop_the_other_one() {
     let Some((mut lab, _files)) = start(2) else { return };
-    let conversation = stream(lab.guest(7));
+    let conversation = lab.converse();
     lab.goes_on(&conversation);
     // Right after a vote, so that the node is back before the next one.
     let voted = |lab: &Lab| lab.cluster.status(1).map(|status| status.nodes[1].digest);

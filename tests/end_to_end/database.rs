@@ -83,7 +83,7 @@ fn a_client_does_not_notice_a_sick_host_of_the_database() {
         std::thread::sleep(ILL);
         let struck = lab.gateways[host].struck() - struck;
         (illness.end)(&mut lab, host);
-        lab.cluster.wait_ready(TIMEOUT).unwrap();
+        lab.wait_ready();
         phases.push((illness.name, host, struck, start, Instant::now()));
     }
     let transcript = conversation.finish();
@@ -125,6 +125,6 @@ fn nodes_talk_to_the_nearest_host_of_the_database() {
     moved(nearest).unwrap();
     lab.gateways[nearest].set_cut(true);
     moved((nearest + 1) % 3).unwrap();
-    lab.cluster.wait_ready(TIMEOUT).unwrap();
+    lab.wait_ready();
     lab.assert_digests_equal();
 }

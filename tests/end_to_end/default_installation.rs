@@ -3,6 +3,7 @@
 use std::io::{Write, read_to_string};
 use std::net::{Ipv4Addr, Shutdown, TcpStream};
 
+use crate::checkpoints::goes_on;
 use harness::lab::gray::{portable_tls_on, start_wrapped};
 use harness::lab::guests::{directory_client, in_default_guest};
 use harness::lab::{Lab, Setup, TIMEOUT, ip, python};
@@ -12,7 +13,7 @@ use quorate_demo::topology::switch::{CLIENT, CLIENT_NIC, FLOATING};
 use quorate_demo::topology::{inside, node};
 use quorate_demo::transactions::{Client, MAIL, Transcript};
 
-use crate::debian::{ended_well, goes_on};
+use crate::debian::ended_well;
 use crate::open_grants::wait_until_open;
 
 const SMALL_MAIL_BYTES: &str = "10000";

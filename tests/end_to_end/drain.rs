@@ -3,9 +3,9 @@
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::process::Stdio;
-use std::time::{Duration, Instant};
 
-use harness::lab::{Lab, Setup, StoreKind, TIMEOUT};
+use harness::echo::assert_whole;
+use harness::lab::{Lab, Setup};
 use netbridge::LinkWatch;
 use quorate_demo::topology::{self, ANNOUNCE, TAP, inside, node, remove_tap, route_guest};
 use quorate_protocol::replica::Readiness;
@@ -15,7 +15,7 @@ pub const METRICS: &str = "\n[metrics]\nlisten = \"127.0.0.1:9464\"\n";
 fn setup() -> Setup {
     Setup {
         node_extra: METRICS,
-        ..Setup::on(StoreKind::Postgres)
+        ..Setup::default()
     }
 }
 
@@ -55,11 +55,7 @@ fn a_drained_node_hands_over_and_comes_back() {
     assert_eq!(page(victim, "/livez").0, 200);
     assert!(!announced(victim));
     assert_ne!(lab.sequencer(), victim, "the term is another node's");
-    let heard = conversation.echoes();
-    let goes_on = || conversation.echoes() > heard + 100;
-    lab.cluster
-        .wait_for("the conversation to go on", TIMEOUT, goes_on)
-        .unwrap();
+    lab.goes_on(&conversation);
 
     for said in ["is no longer drained\n", "was not drained\n"] {
         assert_eq!(
@@ -67,14 +63,11 @@ fn a_drained_node_hands_over_and_comes_back() {
             format!("{} {said}", node(victim))
         );
     }
-    lab.cluster.wait_ready(TIMEOUT).unwrap();
+    lab.wait_ready();
     assert!(announced(victim));
     lab.prints(victim, &["node", "drain", "--for", "1s"]);
     lab.wait_readiness(victim, Readiness::Ready);
-    let transcript = conversation.finish();
-    assert_eq!((transcript.bytes_lost(), &transcript.broken), (0, &None));
-    eprintln!("longest gap: {:?}", transcript.longest_gap(None));
-    lab.assert_digests_equal();
+    lab.assert_survived(conversation);
 }
 
 #[test]
@@ -85,22 +78,10 @@ fn a_node_that_is_told_to_end_leaves_its_share_to_the_others() {
         lab.prefer(victim);
         let conversation = lab.converse();
         lab.cluster.terminate(victim);
-        let start = Instant::now();
-        let ended = loop {
-            if let Some(status) = lab.cluster.ended(victim) {
-                break status;
-            }
-            assert!(start.elapsed() < TIMEOUT);
-            std::thread::sleep(Duration::from_millis(5));
-        };
-        assert!(ended.success(), "{ended}");
-        eprintln!("ended after {:?}", start.elapsed());
+        assert_eq!(lab.wait_for_end(victim), Some(0));
         lab.fails(victim, &["node", "drain"], 75, "a stopped node serves no clients");
-        let transcript = conversation.finish();
-        assert_eq!((transcript.bytes_lost(), &transcript.broken), (0, &None));
-        eprintln!("longest gap: {:?}", transcript.longest_gap(None));
-        lab.cluster.start_node(victim).unwrap();
-        lab.cluster.wait_ready(TIMEOUT).unwrap();
+        assert_whole(conversation);
+        lab.bring_up(&[victim]);
     }
     lab.assert_digests_equal();
 }
@@ -140,13 +121,11 @@ fn a_node_that_hangs_is_not_announced() {
     assert!(announced(victim));
     let hangs = lab.cluster.pause(victim);
     let gone = || !announced(victim);
-    lab.cluster.wait_for("its route to go", TIMEOUT, gone).unwrap();
+    lab.wait("its route to go", gone);
     eprintln!("not announced after {:?}", hangs.elapsed());
     lab.cluster.resume(victim);
-    lab.cluster.wait_ready(TIMEOUT).unwrap();
-    lab.cluster
-        .wait_for("its route to come back", TIMEOUT, || announced(victim))
-        .unwrap();
+    lab.wait_ready();
+    lab.wait("its route to come back", || announced(victim));
 }
 
 #[test]
@@ -155,11 +134,11 @@ fn a_tap_that_vanishes_is_opened_again() {
     let victim = lab.follower(None);
     remove_tap(victim, TAP).unwrap();
     let noticed = || lab.log(victim).contains("the TAP was removed");
-    lab.cluster.wait_for("the node to notice", TIMEOUT, noticed).unwrap();
+    lab.wait("the node to notice", noticed);
     // This node is root, and makes the next one itself; others wait for it.
     let back = || route_guest(victim).is_ok();
-    lab.cluster.wait_for("a TAP to be there", TIMEOUT, back).unwrap();
-    lab.cluster.wait_ready(TIMEOUT).unwrap();
+    lab.wait("a TAP to be there", back);
+    lab.wait_ready();
     lab.prefer(victim);
     lab.wait_answering();
 }

@@ -2,13 +2,14 @@
 
 use std::process::Stdio;
 
-use harness::lab::{GuestKind, Lab, Setup, StoreKind, TIMEOUT};
+use harness::echo::assert_whole;
+use harness::echo::stream;
+use harness::lab::{GuestKind, Lab, Setup};
 use quorate_demo::topology::switch::FLOATING;
 use quorate_demo::topology::{node, spawn};
 use serde_json::Value;
 
 use crate::networks::FALLBACK;
-use crate::paths::{assert_whole, stream};
 use crate::switch::{bridged_on, floating};
 
 const USAGE: i32 = 64;
@@ -31,7 +32,7 @@ fn assert_passed(lab: &Lab, outcome: &Value) {
 
 #[test]
 fn each_host_is_taken_out_once_and_nothing_else_may_be_out_meanwhile() {
-    let Some(lab) = floating(&Setup::floating(StoreKind::BuiltIn)) else {
+    let Some(lab) = floating(&Setup::floating()) else {
         return;
     };
     lab.prints(1, &["node", "drain"]);
@@ -42,7 +43,7 @@ fn each_host_is_taken_out_once_and_nothing_else_may_be_out_meanwhile() {
         lab.json(0, "status")["tolerance"]["summary"] == "any one host may fail"
     });
 
-    let (conversation, term) = (stream((FLOATING, 7).into()), lab.json(0, "status")["term"].as_u64());
+    let (conversation, term) = (stream((FLOATING, 7)), lab.json(0, "status")["term"].as_u64());
     let mut first = lab.quorate(0, &["drill", "--json"]);
     let first = spawn(&node(0), first.stdout(Stdio::piped())).unwrap();
     lab.wait("an outage", || (0..3).any(|index| lab.log(index).contains(STOPS_NODE)));
@@ -56,7 +57,7 @@ fn each_host_is_taken_out_once_and_nothing_else_may_be_out_meanwhile() {
 
 #[test]
 fn elsewhere_a_guest_with_anycast_gets_syns_and_no_other_computer_does() {
-    let Some(lab) = Lab::start(&Setup::on(StoreKind::BuiltIn)) else {
+    let Some(lab) = Lab::start(&Setup::default()) else {
         return;
     };
     lab.fails(
@@ -73,13 +74,13 @@ fn elsewhere_a_guest_with_anycast_gets_syns_and_no_other_computer_does() {
 
 #[test]
 fn elsewhere_a_bridged_guest_is_found_at_its_own_address() {
-    let Some(lab) = bridged_on(2, GuestKind::Freertos) else {
+    let Some(lab) = bridged_on(3, GuestKind::Freertos) else {
         return;
     };
     lab.wait_answering_at((FALLBACK, 80).into());
     harness::shell::sh("ip -n node0 addr add 10.77.0.201/24 dev br0");
     lab.wait_reached();
-    lab.cluster.wait_ready(TIMEOUT).unwrap();
+    lab.prints(0, &["wait"]);
     let outcome = lab.json(0, "drill");
     assert_eq!(outcome["address"], FALLBACK.to_string());
     assert_passed(&lab, &outcome);

@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 
 use harness::certificates::Certificates;
 use harness::lab::Lab;
-use harness::lab::gray::{portable_tls_on, small, start_wrapped};
+use harness::lab::gray::{portable_tls_on, start_wrapped};
 use harness::lab::guests::in_default_guest;
 use harness::lab::{Setup, StoreKind};
 use harness::shell::sh;
@@ -106,13 +106,13 @@ fn a_lost_host_is_told_and_remembered(setup: &Setup) {
 
 #[test]
 fn a_lost_host_is_told_and_remembered_after_a_loss_of_all_power() {
-    a_lost_host_is_told_and_remembered(&small());
+    a_lost_host_is_told_and_remembered(&Setup::floating());
 }
 
 #[test]
 #[ignore = "make test-all"]
 fn so_it_is_beside_a_database() {
-    a_lost_host_is_told_and_remembered(&Setup::floating(StoreKind::Postgres));
+    a_lost_host_is_told_and_remembered(&Setup::floating().with_store(StoreKind::Postgres));
 }
 
 #[test]
@@ -126,7 +126,7 @@ fn text_stays_text_for_each_kind_of_target() {
     // No proxy listens there, so only a webhook that avoids it works.
     let proxy = "HTTPS_PROXY=http://10.9.0.254:1 NO_PROXY=10.9.0.254,10.9.0.253";
     let lines = format!("export SSL_CERT_FILE={at}/ca.crt {proxy}\n{}", portable_tls_on(1));
-    let Some((lab, _files)) = start_wrapped(small(), &lines) else {
+    let Some((lab, _files)) = start_wrapped(Setup::floating(), &lines) else {
         return;
     };
     let (hook, [certificate, key]) = (webhook(), ["crt", "key"].map(|what| certificates.file("server", what)));

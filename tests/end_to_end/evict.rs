@@ -2,40 +2,27 @@
 
 use std::time::{Duration, Instant};
 
+use harness::by_seed;
+use harness::echo::assert_whole;
 use harness::flip::flip_bits;
-use harness::lab::{Lab, Setup, StoreKind, TIMEOUT};
-use quorate_demo::client::Transcript;
+use harness::lab::{Lab, Setup, StoreKind};
 
-use crate::checkpoints::{debian_stored_often, directory_client, ended_well, goes_on, wait_for_checkpoints};
+use crate::checkpoints::{debian_stored_often, directory_client, ended_well, goes_on};
 
 /// Exit code of a node whose state differs.
 pub const DIVERGENCE: i32 = 70;
 
-/// Waits until node `victim` has stopped by itself; how, and after which time.
-pub fn wait_for_end(lab: &mut Lab, victim: usize) -> (Option<i32>, Duration) {
-    let start = Instant::now();
-    while start.elapsed() < TIMEOUT {
-        if let Some(status) = lab.cluster.ended(victim) {
-            return (status.code(), start.elapsed());
-        }
-        std::thread::sleep(Duration::from_millis(10));
-    }
-    panic!("node {victim} goes on");
-}
-
-fn flipped_memory_is_found(choose: impl Fn(&Lab) -> usize) {
+#[test]
+fn a_node_with_wrong_memory_is_put_out() {
     let Some(mut lab) = Lab::start(&debian_stored_often()) else {
         return;
     };
     let client = directory_client();
     goes_on(&lab, &client, 20);
-    wait_for_checkpoints(&lab, 1);
-    let victim = choose(&lab);
+    lab.wait_for_checkpoint();
+    let victim = by_seed([lab.sequencer(), lab.follower(None)]);
     flip_bits(lab.cluster.pid(victim).unwrap());
-    let (code, after) = wait_for_end(&mut lab, victim);
-    eprintln!("evicted after {after:.2?}");
-    assert_eq!(code, Some(DIVERGENCE), "{}", lab.log(victim));
-    lab.cluster.kill(victim); // it is gone: only forget it
+    assert_eq!(lab.wait_for_end(victim), Some(DIVERGENCE), "{}", lab.log(victim));
     goes_on(&lab, &client, 20);
     let name = format!("node{victim}");
     for index in lab.cluster.running() {
@@ -45,13 +32,8 @@ fn flipped_memory_is_found(choose: impl Fn(&Lab) -> usize) {
     lab.assert_digests_equal();
     // It does not come back by itself.
     lab.cluster.start_node(victim).unwrap();
-    assert_eq!(
-        wait_for_end(&mut lab, victim).0,
-        Some(DIVERGENCE),
-        "{}",
-        lab.log(victim)
-    );
-    lab.cluster.kill(victim);
+    assert_eq!(lab.wait_for_end(victim), Some(DIVERGENCE), "{}", lab.log(victim));
+
     // What was wrong with it is known.
     let diff = lab.prints(victim, &["digest", "diff", &name]); // so large a state stays on its host
     eprintln!("{diff}");
@@ -62,16 +44,6 @@ fn flipped_memory_is_found(choose: impl Fn(&Lab) -> usize) {
     ended_well(&lab, client);
 }
 
-#[test]
-fn a_follower_with_wrong_memory_is_put_out() {
-    flipped_memory_is_found(|lab| lab.follower(None));
-}
-
-#[test]
-fn a_sequencer_with_wrong_memory_is_put_out() {
-    flipped_memory_is_found(Lab::sequencer);
-}
-
 /// With one node down, nobody can say which of the other two is wrong: both compute their states again, by themselves.
 #[test]
 fn one_node_down_and_wrong_memory_need_no_person() {
@@ -80,18 +52,14 @@ fn one_node_down_and_wrong_memory_need_no_person() {
     };
     let client = directory_client();
     goes_on(&lab, &client, 20);
-    wait_for_checkpoints(&lab, 1);
+    lab.wait_for_checkpoint();
     lab.cluster.kill(lab.follower(None));
     goes_on(&lab, &client, 20);
     let victim = lab.sequencer();
     flip_bits(lab.cluster.pid(victim).unwrap());
     let since = Instant::now();
     let loads_again = |index: &usize| lab.log(*index).contains("loading the last agreed state again");
-    lab.cluster
-        .wait_for("a node to go back", TIMEOUT, || {
-            lab.cluster.running().iter().any(loads_again)
-        })
-        .unwrap();
+    lab.wait("a node to go back", || lab.cluster.running().iter().any(loads_again));
     goes_on(&lab, &client, 20);
     eprintln!("it goes on {:.1?} after the bits turned over", since.elapsed());
     assert_eq!(lab.cluster.running().len(), 2, "nobody stopped");
@@ -111,14 +79,13 @@ fn a_damaged_row_stops_the_node_that_needs_it() {
     lab.cluster.kill(victim);
     lab.sql("UPDATE log SET entry = (SELECT entry FROM log WHERE pos = 7) WHERE pos = 8");
     lab.cluster.start_node(victim).unwrap();
-    let (code, _) = wait_for_end(&mut lab, victim);
+    let code = lab.wait_for_end(victim);
     let log = lab.log(victim);
     assert_eq!(code, Some(DIVERGENCE), "{log}");
     assert!(
         log.contains("the log is damaged: the log does not go on from entry 7"),
         "{log}"
     );
-    lab.cluster.kill(victim); // it is gone: only forget it
     assert_eq!(lab.cluster.running().len(), 2, "the others need no old rows");
     lab.assert_digests_equal();
 }
@@ -128,20 +95,17 @@ fn a_damaged_row_stops_the_node_that_needs_it() {
 fn outputs_that_wait_for_votes_come() {
     let setup = Setup {
         cluster_extra: "release = \"vote\"\n",
-        ..Setup::on(StoreKind::Postgres)
+        ..Setup::default()
     };
     let Some(mut lab) = Lab::start(&setup) else { return };
-    let (conversation, begun) = (lab.converse(), Instant::now());
-    lab.goes_on(&conversation);
-    lab.cluster.kill(lab.follower(None));
-    lab.goes_on(&conversation);
-    let took = begun.elapsed();
-    let transcript: Transcript = conversation.finish();
-    assert_eq!(transcript.broken, None);
-    assert_eq!(transcript.bytes_lost(), 0);
-    let messages = transcript.echoes.len();
-    eprintln!("{messages} messages, longest gap {:.0?}", transcript.longest_gap(None));
-    assert!(took < Duration::from_secs(6), "{messages} messages in {took:?}");
+    let conversation = lab.converse();
+    (0..4).for_each(|_| lab.goes_on(&conversation));
+    lab.cluster.kill_node(lab.follower(None));
+    (0..4).for_each(|_| lab.goes_on(&conversation));
+
+    let transcript = assert_whole(conversation);
+    let gap = transcript.longest_gap(None);
+    assert!(gap < Duration::from_secs(5), "{gap:?}");
     // Without `release`, nodes vote once a second: an output that waited for such a vote would take half a second in the median.
     let (median, _) = transcript.round_trips(None).unwrap();
     assert!(median < Duration::from_millis(60), "{median:?}");

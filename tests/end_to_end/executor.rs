@@ -3,12 +3,11 @@
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 
-use harness::lab::{Lab, Setup, StoreKind, TIMEOUT};
+use harness::lab::{Lab, Setup};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use crate::checkpoints::OFTEN;
-use crate::evict::wait_for_end;
 use crate::upgrade::has_ended;
 
 /// Whether the memory that the process can write has each of the `secrets`.
@@ -53,7 +52,7 @@ fn descriptors(pid: u32) -> Vec<String> {
 #[test]
 #[ignore = "make test-all"]
 fn a_stopped_one_is_killed_and_holds_up_no_end() {
-    let Some(mut lab) = Lab::start(&Setup::on(StoreKind::BuiltIn)) else {
+    let Some(mut lab) = Lab::start(&Setup::default()) else {
         return;
     };
     let (conversation, victim) = (lab.converse(), lab.sequencer());
@@ -62,14 +61,12 @@ fn a_stopped_one_is_killed_and_holds_up_no_end() {
         kill(Pid::from_raw(executor.cast_signed()), Signal::SIGSTOP).unwrap();
     };
     stop(&lab);
-    assert_eq!(wait_for_end(&mut lab, victim).0, Some(137));
+    assert_eq!(lab.wait_for_end(victim), Some(137));
     assert!(lab.log(victim).contains("a signal has stopped the executor"));
-    lab.cluster.kill(victim);
-    lab.cluster.start_node(victim).unwrap();
-    lab.cluster.wait_ready(TIMEOUT).unwrap();
+    lab.bring_up(&[victim]);
     stop(&lab);
     lab.cluster.terminate(victim);
-    assert_eq!(wait_for_end(&mut lab, victim).0, Some(0));
+    assert_eq!(lab.wait_for_end(victim), Some(0));
     assert_eq!(conversation.finish().broken, None);
     assert_eq!(lab.quorate(0, &["executor"]).output().unwrap().status.code(), Some(64));
 }
@@ -78,7 +75,7 @@ fn a_stopped_one_is_killed_and_holds_up_no_end() {
 fn it_has_no_key_and_ends_with_its_node() {
     let setup = Setup {
         cluster_extra: OFTEN,
-        ..Setup::on(StoreKind::Sqlite)
+        ..Setup::default()
     };
     let Some(mut lab) = Lab::start(&setup) else { return };
     let conversation = lab.converse();
@@ -113,16 +110,14 @@ fn it_has_no_key_and_ends_with_its_node() {
     signal(Signal::SIGTERM);
     lab.assert_digests_equal();
     signal(Signal::SIGKILL);
-    assert_eq!(wait_for_end(&mut lab, victim).0, Some(137));
+    assert_eq!(lab.wait_for_end(victim), Some(137));
     assert!(lab.log(victim).contains("the executor has ended (signal: 9"));
-    lab.cluster.kill(victim);
-    lab.cluster.start_node(victim).unwrap();
-    lab.cluster.wait_ready(TIMEOUT).unwrap();
+    lab.bring_up(&[victim]);
     lab.assert_digests_equal();
 
     let executor = harness::executor::of(lab.cluster.pid(victim).unwrap());
     kill(Pid::from_raw(executor.cast_signed()), Signal::SIGSTOP).unwrap(); // it does not see its sockets close
-    lab.cluster.kill(victim);
+    lab.cluster.kill_node(victim);
     lab.wait("the executor's end", || has_ended(executor));
     assert_eq!(conversation.finish().broken, None);
 }

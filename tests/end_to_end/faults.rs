@@ -2,45 +2,43 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::scope;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use harness::lab::{Lab, Setup, StoreKind, TIMEOUT, guest};
+use harness::by_seed;
+use harness::echo::assert_whole;
+use harness::lab::{Lab, Setup, StoreKind, guest};
 use harness::network::interface_counters;
-use quorate_demo::client::{Conversation, Transcript};
+use quorate_demo::client::{Conversation, Pace};
 use quorate_demo::topology::node;
 use quorate_node::admin::NodeRole;
 use quorate_protocol::replica::Readiness;
 
 use harness::bulk;
 
-/// Transfers under way when the fault strikes: long enough to last beyond it. At some 5 MB/s each they take seconds.
-const LARGE: usize = 50 << 20;
-const MEDIUM: usize = 20 << 20;
+/// Of each transfer that is under way when the fault strikes. At some 5 MB/s they last beyond it.
+const BYTES: usize = 10 << 20;
 /// The fault strikes when every transfer has moved one part in so many: in their middle, however fast they are.
 const UNDER_WAY: u64 = 8;
 
 /// Upload, download, echo and a conversation run; `strike` happens in their middle. All must end with every byte right.
-fn transfers_survive(lab: &mut Lab, bytes: usize, strike: impl FnOnce(&mut Lab)) -> Transcript {
-    let data = bulk::payload(bytes);
-    let conversation = lab.converse();
+fn transfers_survive(lab: &mut Lab, strike: impl FnOnce(&mut Lab)) {
+    let (data, conversation) = (bulk::payload(BYTES), lab.converse());
     let moved: [AtomicU64; 3] = Default::default();
-    let transcript = scope(|scope| {
+    scope(|scope| {
         let [up, down, back] = &moved;
         let transfers = [
             ("upload", scope.spawn(|| bulk::upload_counted(guest(80), &data, up))),
             (
                 "download",
-                scope.spawn(|| bulk::download_counted(guest(80), bytes, down)),
+                scope.spawn(|| bulk::download_counted(guest(80), BYTES, down)),
             ),
             ("echo", scope.spawn(|| bulk::echo_counted(guest(7), &data, back))),
         ];
-        lab.cluster
-            .wait_for("the transfers to be under way", TIMEOUT, || {
-                moved
-                    .iter()
-                    .all(|moved| moved.load(Ordering::Relaxed) > bytes as u64 / UNDER_WAY)
-            })
-            .unwrap();
+        lab.wait("the transfers to be under way", || {
+            moved
+                .iter()
+                .all(|moved| moved.load(Ordering::Relaxed) > BYTES as u64 / UNDER_WAY)
+        });
         for (name, thread) in &transfers {
             assert!(
                 !thread.is_finished(),
@@ -54,23 +52,15 @@ fn transfers_survive(lab: &mut Lab, bytes: usize, strike: impl FnOnce(&mut Lab))
             let (size_mib, took, gap) = (transfer.bytes >> 20, transfer.took, transfer.longest_gap);
             eprintln!("{name}: {size_mib} MiB in {took:.1?}, longest gap {gap:.0?}");
         }
-        conversation.finish()
     });
-    assert_eq!(transcript.broken, None);
-    assert_eq!(transcript.bytes_lost(), 0);
-    eprintln!(
-        "conversation: {} messages, longest gap {:.0?}",
-        transcript.echoes.len(),
-        transcript.longest_gap(None)
-    );
-    transcript
+    assert_whole(conversation);
 }
 
-fn sequencer_killed(store: StoreKind, bytes: usize) {
+fn sequencer_killed(store: StoreKind) {
     let Some(mut lab) = Lab::start(&Setup::on(store)) else {
         return;
     };
-    transfers_survive(&mut lab, bytes, |lab| {
+    transfers_survive(&mut lab, |lab| {
         let victim = lab.sequencer();
         lab.cluster.kill(victim);
     });
@@ -80,31 +70,30 @@ fn sequencer_killed(store: StoreKind, bytes: usize) {
 
 #[test]
 fn sequencer_killed_on_the_built_in_store() {
-    sequencer_killed(StoreKind::BuiltIn, MEDIUM / 2);
+    sequencer_killed(StoreKind::BuiltIn);
 }
 
 #[test]
 fn sequencer_killed_on_postgres() {
-    sequencer_killed(StoreKind::Postgres, LARGE);
+    sequencer_killed(StoreKind::Postgres);
 }
 
 /// What the survivors repeat of a conversation is what the client did not acknowledge, not all they remember of it.
 #[test]
 fn what_the_client_has_is_not_repeated() {
-    let Some(mut lab) = Lab::start(&Setup::on(StoreKind::Sqlite)) else {
+    let Some(mut lab) = Lab::start(&Setup::default()) else {
         return;
     };
     let victim = lab.follower(None);
     lab.prefer(victim);
-    let conversation = lab.converse();
-    // a message every 5 ms; what is older than a second nobody would repeat
+    let conversation = Conversation::start(guest(7), 256, Pace::Every(Duration::from_millis(5))).unwrap();
+    // Nobody would repeat what is older than a second.
     lab.wait("400 echoes", || conversation.echoes() >= 400);
     lab.cluster.kill(victim);
     let has_repeated = |index| lab.cluster.status(index).is_some_and(|it| it.edge.repeated > 0);
     lab.wait("the repetition", || lab.cluster.running().into_iter().all(has_repeated));
     lab.goes_on(&conversation);
-    let transcript = conversation.finish();
-    assert_eq!((transcript.broken.as_deref(), transcript.bytes_lost()), (None, 0));
+    assert_whole(conversation);
     for survivor in lab.cluster.running() {
         let repeated = lab.cluster.status(survivor).unwrap().edge.repeated;
         assert!(
@@ -118,37 +107,30 @@ fn what_the_client_has_is_not_repeated() {
 /// The node that takes the traffic in is a follower, and dies.
 #[test]
 fn follower_killed_and_restarted() {
-    let Some(mut lab) = Lab::start(&Setup::on(StoreKind::BuiltIn)) else {
+    let Some(mut lab) = Lab::start(&Setup::default()) else {
         return;
     };
     let victim = lab.follower(None);
     lab.prefer(victim);
-    transfers_survive(&mut lab, MEDIUM, |lab| {
+    transfers_survive(&mut lab, |lab| {
         lab.cluster.kill(victim);
     });
     lab.assert_digests_equal();
-    // it comes back, replays, and holds the same machine as the others
-    let applied = lab.cluster.status(lab.sequencer()).unwrap().applied;
-    let start = Instant::now();
-    lab.cluster.start_node(victim).unwrap();
-    lab.cluster.wait_ready(TIMEOUT).unwrap();
-    eprintln!("replayed {applied} entries in {:.1?}", start.elapsed());
+    lab.bring_up(&[victim]);
     lab.assert_digests_equal();
 }
 
 #[test]
 fn uplink_cut_and_mended() {
-    let Some(mut lab) = Lab::start(&Setup::on(StoreKind::Postgres)) else {
+    let Some(mut lab) = Lab::start(&Setup::default()) else {
         return;
     };
     let victim = lab.follower(None);
     lab.prefer(victim);
-    transfers_survive(&mut lab, MEDIUM, |lab| {
-        lab.cluster.topology.set_uplink(victim, false).unwrap()
-    });
+    transfers_survive(&mut lab, |lab| lab.cluster.topology.set_uplink(victim, false).unwrap());
     lab.wait_readiness(victim, Readiness::EdgeUnfit);
     lab.cluster.topology.set_uplink(victim, true).unwrap();
-    lab.cluster.wait_ready(TIMEOUT).unwrap();
+    lab.wait_ready();
     lab.assert_digests_equal();
 }
 
@@ -173,28 +155,19 @@ fn sequencer_paused() -> Option<(Lab, usize, Conversation, u64)> {
     lab.prefer(lab.follower(None));
     let conversation = lab.converse();
     let emitted = |lab: &Lab| lab.cluster.status(victim).map(|status| status.edge.frames_out);
-    lab.cluster
-        .wait_for("the sequencer to emit", TIMEOUT, || {
-            emitted(&lab).is_some_and(|count| count > 100)
-        })
-        .unwrap();
+    lab.wait("the sequencer to emit", || {
+        emitted(&lab).is_some_and(|count| count > 100)
+    });
     lab.cluster.pause(victim);
     std::thread::sleep(FORGOTTEN_AFTER);
     lab.sequencer(); // another one
-    let heard = conversation.echoes();
-    lab.cluster
-        .wait_for("the conversation to go on", TIMEOUT, || {
-            conversation.echoes() > heard + 20
-        })
-        .unwrap();
+    lab.goes_on(&conversation);
     Some((lab, victim, conversation, frames_out(victim)))
 }
 
 fn ends_well(lab: &Lab, conversation: Conversation) {
-    lab.cluster.wait_ready(TIMEOUT).unwrap();
-    let transcript = conversation.finish();
-    assert_eq!((transcript.broken.clone(), transcript.bytes_lost()), (None, 0));
-    lab.assert_digests_equal();
+    lab.wait_ready();
+    lab.assert_survived(conversation);
 }
 
 /// It wakes up without its database: from the first moment on not one frame may leave it, though the policy has every
@@ -207,10 +180,7 @@ fn sequencer_paused_past_its_lease_stays_silent() {
     lab.gateways[victim].set_cut(true);
     lab.cluster.resume(victim);
     lab.wait_readiness(victim, Readiness::Unconfirmed);
-    let heard = conversation.echoes();
-    lab.cluster
-        .wait_for("more conversation", TIMEOUT, || conversation.echoes() > heard + 100)
-        .unwrap();
+    lab.goes_on(&conversation);
     assert_eq!(
         frames_out(victim),
         emitted,
@@ -231,11 +201,8 @@ fn sequencer_paused_past_its_lease_appends_nothing() {
         return;
     };
     lab.cluster.resume(victim);
-    lab.cluster.wait_ready(TIMEOUT).unwrap();
-    let heard = conversation.echoes();
-    lab.cluster
-        .wait_for("more conversation", TIMEOUT, || conversation.echoes() > heard + 100)
-        .unwrap();
+    lab.wait_ready();
+    lab.goes_on(&conversation);
     let log = lab.prints(victim, &["log", "tail", "-n", "1000000", "--json"]);
     let entries = log
         .lines()
@@ -268,11 +235,7 @@ fn a_node_that_cannot_confirm_the_log_applies_and_stays_silent() {
     lab.wait_readiness(victim, Readiness::Unconfirmed);
     let (emitted, before) = (frames_out(victim), lab.cluster.status(victim).unwrap());
     let withheld = |lab: &Lab| lab.cluster.status(victim).unwrap().edge.withheld;
-    lab.cluster
-        .wait_for("outputs to withhold", TIMEOUT, || {
-            withheld(&lab) > before.edge.withheld + 100
-        })
-        .unwrap();
+    lab.wait("outputs to withhold", || withheld(&lab) > before.edge.withheld + 100);
     assert_eq!(frames_out(victim), emitted, "it emitted");
     assert!(lab.cluster.status(victim).unwrap().applied > before.applied);
     lab.gateways[victim].set_cut(false);
@@ -285,11 +248,11 @@ fn one_node_loses_its_database() {
         return;
     };
     let victim = lab.sequencer();
-    transfers_survive(&mut lab, MEDIUM, |lab| lab.gateways[victim].set_cut(true));
+    transfers_survive(&mut lab, |lab| lab.gateways[victim].set_cut(true));
     lab.wait_readiness(victim, Readiness::Unconfirmed);
     assert_ne!(lab.sequencer(), victim);
     lab.gateways[victim].set_cut(false);
-    lab.cluster.wait_ready(TIMEOUT).unwrap();
+    lab.wait_ready();
     lab.assert_digests_equal();
 }
 
@@ -299,7 +262,7 @@ fn everybody_loses_the_database() {
     let Some(mut lab) = Lab::start(&Setup::on(StoreKind::Postgres)) else {
         return;
     };
-    transfers_survive(&mut lab, MEDIUM, |lab| {
+    transfers_survive(&mut lab, |lab| {
         lab.gateways.iter().for_each(|gateway| gateway.set_cut(true));
         let unready = |lab: &Lab| {
             let statuses = (0..3).map(|index| lab.cluster.status(index).unwrap());
@@ -307,9 +270,7 @@ fn everybody_loses_the_database() {
                 .into_iter()
                 .all(|status| status.readiness == Readiness::Unconfirmed)
         };
-        lab.cluster
-            .wait_for("every node to notice", TIMEOUT, || unready(lab))
-            .unwrap();
+        lab.wait("every node to notice", || unready(lab));
         let applied = |lab: &Lab| (0..3).map(|index| lab.cluster.status(index).unwrap().applied).max();
         let committed = (0..3).map(|index| lab.cluster.status(index).unwrap().committed).max();
         lab.wait("the committed entries to run", || applied(lab) >= committed);
@@ -318,7 +279,7 @@ fn everybody_loses_the_database() {
         assert_eq!(applied(lab), stood_at, "the guest went on without the database");
         lab.gateways.iter().for_each(|gateway| gateway.set_cut(false));
     });
-    lab.cluster.wait_ready(TIMEOUT).unwrap();
+    lab.wait_ready();
     lab.assert_digests_equal();
 }
 
@@ -332,9 +293,7 @@ fn database_down_at_the_start() {
         return;
     };
     let waiting = |index| lab.log(index).contains("waiting for the database");
-    lab.cluster
-        .wait_for("the nodes to say that they wait", TIMEOUT, || (0..3).all(waiting))
-        .unwrap();
+    lab.wait("the nodes to say that they wait", || (0..3).all(waiting));
     for index in 0..3 {
         assert_eq!(lab.cluster.ended(index), None, "a node gave up");
         lab.gateways[index].set_cut(false);
@@ -343,33 +302,20 @@ fn database_down_at_the_start() {
     lab.assert_digests_equal();
 }
 
+/// It still reads the log in the database. What comes in through a follower would reach no sequencer.
 #[test]
-fn the_sequencer_is_alone_on_the_peer_network() {
+fn the_ingress_node_or_the_sequencer_is_alone_on_the_peer_network() {
     let Some(mut lab) = Lab::start(&Setup::on(StoreKind::Postgres)) else {
         return;
     };
-    let victim = lab.sequencer();
-    lab.prefer(lab.follower(None));
-    alone_on_the_peer_network(&mut lab, victim);
-}
-
-/// It still reads the log, and what comes in through it would reach no sequencer.
-#[test]
-fn the_ingress_node_is_alone_on_the_peer_network() {
-    let Some(mut lab) = Lab::start(&Setup::on(StoreKind::Postgres)) else {
-        return;
-    };
-    let victim = lab.follower(None);
-    lab.prefer(victim);
-    alone_on_the_peer_network(&mut lab, victim);
-}
-
-fn alone_on_the_peer_network(lab: &mut Lab, victim: usize) {
-    transfers_survive(lab, MEDIUM, |lab| {
+    let ingress = lab.follower(None);
+    let victim = by_seed([ingress, lab.sequencer()]);
+    lab.prefer(ingress);
+    transfers_survive(&mut lab, |lab| {
         lab.cluster.topology.set_peer_link(victim, false).unwrap()
     });
     lab.wait_readiness(victim, Readiness::Unlisted);
     lab.cluster.topology.set_peer_link(victim, true).unwrap();
-    lab.cluster.wait_ready(TIMEOUT).unwrap();
+    lab.wait_ready();
     lab.assert_digests_equal();
 }

@@ -3,7 +3,7 @@
 use std::net::TcpStream;
 use std::time::Duration;
 
-use harness::lab::{Lab, Setup, StoreKind, TIMEOUT, guest};
+use harness::lab::{Lab, Setup, StoreKind, guest};
 use harness::shell::sh;
 use quorate_demo::topology::{node, output};
 
@@ -25,22 +25,12 @@ fn unknown_sources_are_refused_before_the_database_is_full() {
     );
     let conversation = lab.converse();
     bulk::echo(guest(7), &bulk::payload(3_000_000)).unwrap();
-    lab.cluster
-        .wait_for("strangers to be refused", TIMEOUT, || {
-            lab.log(entry).contains("refusing new clients")
-        })
-        .unwrap();
+    lab.wait("strangers to be refused", || {
+        lab.log(entry).contains("refusing new clients")
+    });
     let unknown_source = TcpStream::connect_timeout(&guest(7), Duration::from_secs(2));
     assert!(unknown_source.is_err(), "{unknown_source:?}");
-    let heard = conversation.echoes();
-    lab.cluster
-        .wait_for("the known client to go on", TIMEOUT, || {
-            conversation.echoes() > heard + 100
-        })
-        .unwrap();
-    let transcript = conversation.finish();
-    assert_eq!((transcript.broken.clone(), transcript.bytes_lost()), (None, 0));
-    lab.assert_digests_equal();
+    lab.assert_survived(conversation);
 }
 
 #[test]
@@ -48,7 +38,7 @@ fn a_backup_makes_room_on_a_full_disk_and_keeps_the_only_one() {
     let Some(lab) = Lab::start(&Setup {
         nodes: 1,
         cluster_extra: "[checkpoint]\nevery_s = 3\n",
-        ..Setup::on(StoreKind::Sqlite)
+        ..Setup::default()
     }) else {
         return;
     };
@@ -70,7 +60,7 @@ fn a_backup_makes_room_on_a_full_disk_and_keeps_the_only_one() {
         let usage = nix::sys::statvfs::statvfs(path).unwrap();
         (usage.blocks() - usage.blocks_free()) * usage.fragment_size() > 600_000
     });
-    (0..2).for_each(|_| lab.wait_for_checkpoint());
+    lab.wait_for_checkpoints(2);
     assert!(backs_up("99"));
     let (before, fill) = (count(), || {
         sh(&format!("cat /dev/zero >>{path}/other 2>/dev/null || true"))

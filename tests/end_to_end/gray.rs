@@ -3,8 +3,11 @@
 use std::net::UdpSocket;
 use std::time::Duration;
 
+use harness::by_seed;
+use harness::echo::assert_whole;
+use harness::echo::stream;
 use harness::lab::busy::BusyGuest;
-use harness::lab::gray::{Fault, Knob, ROLES, Role, SLOWNESS, STALLS, small, start};
+use harness::lab::gray::{Fault, Knob, ROLES, Role, SLOWNESS, STALLS, start};
 use harness::lab::guests::in_default_guest;
 use harness::lab::lan::nft;
 use harness::lab::{Lab, Setup};
@@ -12,13 +15,11 @@ use harness::shell::{printed, sh};
 use quorate_demo::topology::switch::{FLOATING, FLOATING_IPV6};
 use quorate_demo::topology::{PEERS, inside, node, output, peer_address};
 
-use crate::paths::{assert_whole, stream};
-
 /// A thread cannot leave a cluster's namespaces again.
 fn with_lab(test: impl FnOnce(&mut Lab) + Send) {
     std::thread::scope(|scope| {
         scope
-            .spawn(|| start(small()).map(|(mut lab, _files)| test(&mut lab)))
+            .spawn(|| start(Setup::floating()).map(|(mut lab, _files)| test(&mut lab)))
             .join()
             .unwrap()
     });
@@ -31,8 +32,9 @@ fn assert_recovers(lab: &Lab) {
     assert!((0..3).all(|host| !lab.log(host).contains("anew") && !lab.log(host).contains("takes no call")));
 }
 
+/// Each fault hits the next of the `roles`. The seed chooses the first.
 fn table(faults: &[Fault], roles: &[Role], lasts: Duration) {
-    for (fault, role) in faults.iter().flat_map(|fault| roles.iter().map(|role| (*fault, *role))) {
+    for (&fault, &role) in faults.iter().zip(roles.iter().cycle().skip(harness::seed() as usize)) {
         with_lab(|lab| {
             lab.suffer(fault, role, lasts);
             assert_recovers(lab);
@@ -87,7 +89,7 @@ fn roles_leave_a_sick_host_beside_a_busy_pc() {
     };
     lab.install_loads();
     in_default_guest("busybox nc -ll -p 7 -e /bin/cat >/dev/null 2>&1 </dev/null & load store 300 10000");
-    for fault in STALLS.into_iter().chain(SLOWNESS) {
+    for fault in [by_seed(STALLS), by_seed(SLOWNESS)] {
         lab.suffer(fault, Role::All, Duration::ZERO);
         assert_recovers(&lab);
     }
@@ -174,7 +176,9 @@ fn a_wrong_clock_and_a_rival_for_the_address_are_named_and_the_time_stays() {
 #[test]
 #[ignore = "make test-all"]
 fn a_host_with_a_strict_rp_filter_takes_the_packets_that_another_one_sends_for_the_guest() {
-    let Some(lab) = Lab::start(&small()) else { return };
+    let Some(lab) = Lab::start(&Setup::floating()) else {
+        return;
+    };
     let _services = lab.start_lan_services();
     sh(&format!(
         "ip netns exec {} sysctl -qw net.ipv4.conf.all.rp_filter=1; ip -n {PEERS} addr add {FLOATING}/32 dev lo",
@@ -194,16 +198,19 @@ fn a_host_with_a_strict_rp_filter_takes_the_packets_that_another_one_sends_for_t
 #[test]
 #[ignore = "make test-all"]
 fn a_guest_with_only_ipv6_is_probed_and_drilled() {
-    let network_extra = small().network_extra.replace(&FLOATING.to_string(), "192.0.0.8").leak();
+    let network_extra = Setup::floating()
+        .network_extra
+        .replace(&FLOATING.to_string(), "192.0.0.8")
+        .leak();
     let Some(lab) = Lab::start_nodes(&Setup {
         network_extra,
-        ..small()
+        ..Setup::floating()
     }) else {
         return;
     };
     lab.wait_answering_at((FLOATING_IPV6, 80).into());
     lab.wait_reached();
-    let conversation = stream((FLOATING_IPV6, 7).into());
+    let conversation = stream((FLOATING_IPV6, 7));
     lab.wait("a drill", || {
         output(&node(0), &mut lab.quorate(0, &["drill"]))
             .unwrap()

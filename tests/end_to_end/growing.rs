@@ -1,9 +1,9 @@
 //! A running guest gets memory and gives it back, and hears of a node that is lost.
 
-use harness::lab::{GuestKind, Lab, Setup, StoreKind, TIMEOUT};
+use harness::lab::{GuestKind, Lab, Setup, TIMEOUT};
 use harness::terminal::Terminal;
 
-use crate::checkpoints::{OFTEN, wait_for_checkpoints};
+use crate::checkpoints::OFTEN;
 
 /// The size of the region of pluggable memory. No other mapping of a node is so large.
 const REGION_KIB: u64 = (4096 - 512) << 10;
@@ -20,21 +20,13 @@ fn resident_mib(lab: &Lab, index: usize) -> u64 {
     region.unwrap().1 >> 10
 }
 
-fn refuses(lab: &Lab, size: &str, code: i32, why: &str) {
-    let output = lab.quorate(0, &["guest", "set", "--ram", size]).output().unwrap();
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.code() == Some(code) && said.contains(why), "{output:?}");
-}
-
 /// Waits until node 0 knows what so many hosts have free.
 fn wait_for_hosts(lab: &Lab, count: usize) {
     let known = || {
         let hosts = lab.cluster.status(0)?.memory?.hosts;
         Some(hosts.iter().filter_map(|host| host.room).count())
     };
-    lab.cluster
-        .wait_for("the hosts' memory", TIMEOUT, || known() == Some(count))
-        .unwrap();
+    lab.wait("the hosts' memory", || known() == Some(count));
 }
 
 #[test]
@@ -43,13 +35,13 @@ fn linux_grows_loses_a_node_and_shrinks() {
         guest: GuestKind::Shell,
         guest_extra: "ram_max_mb = 4096\naware = true\n",
         cluster_extra: OFTEN,
-        ..Setup::on(StoreKind::Postgres)
+        ..Setup::default()
     };
     let Some(mut lab) = Lab::start(&setup) else { return };
     let mut console = Terminal::open(&lab, 0);
     console.wait_for("quorate# ", 5 * TIMEOUT);
     wait_for_hosts(&lab, 3);
-    refuses(&lab, "5G", 64, "from 512M (ram_mb) to 4096M");
+    lab.fails(0, &["guest", "set", "--ram", "5G"], 64, "from 512M (ram_mb) to 4096M");
     assert_eq!(
         lab.prints(0, &["guest", "set", "--ram", "640M"]),
         "the guest has 640 MiB\n"
@@ -60,12 +52,17 @@ fn linux_grows_loses_a_node_and_shrinks() {
     console.wait("nodes=3 ready=0,1,2 ");
     assert!(resident_mib(&lab, 0) >= 16);
 
-    lab.cluster.kill(2);
+    lab.cluster.kill_node(2);
     console.wait("lost=2 joined=");
     wait_for_hosts(&lab, 2);
-    refuses(&lab, "642M", 75, "does not report its free memory");
+    lab.fails(
+        0,
+        &["guest", "set", "--ram", "642M"],
+        75,
+        "does not report its free memory",
+    );
     lab.prints(1, &["guest", "set", "--ram", "642M", "--force"]);
-    wait_for_checkpoints(&lab, 2);
+    lab.wait_for_checkpoints(2);
     lab.cluster.start_node(2).unwrap();
     console.wait("joined=2");
     lab.assert_digests_equal();
@@ -75,15 +72,11 @@ fn linux_grows_loses_a_node_and_shrinks() {
         "the guest has 512 MiB\n"
     );
     let given_back = || (0..3).all(|index| resident_mib(&lab, index) == 0);
-    lab.cluster
-        .wait_for("the hosts to have their memory", TIMEOUT, given_back)
-        .unwrap();
+    lab.wait("the hosts to have their memory", given_back);
     console.type_in("md5sum /bin/busybox /tmp/* | cut -c 1-32 | busybox uniq -c\n");
     console.wait("  13 ");
     // The checkpoints have forgotten the pages, too.
-    wait_for_checkpoints(&lab, 2);
-    lab.cluster.kill(1);
-    lab.cluster.start_node(1).unwrap();
-    lab.cluster.wait_ready(TIMEOUT).unwrap();
+    lab.wait_for_checkpoints(2);
+    lab.restart(&[1]);
     lab.assert_digests_equal();
 }

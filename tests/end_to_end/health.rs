@@ -3,12 +3,13 @@
 use std::os::unix::fs::PermissionsExt;
 use std::time::{Duration, Instant};
 
+use harness::echo::assert_whole;
 use harness::flip::flip_bits;
 use harness::lab::{Lab, Setup, StoreKind, TIMEOUT};
 use quorate_demo::topology::node;
 use quorate_node::admin::{AdminError, Client, DatabaseStatus, DigestVerdict, NodeState, NodeStatus};
 
-use crate::checkpoints::{OFTEN, wait_for_checkpoints};
+use crate::checkpoints::OFTEN;
 
 /// What `[detect]` says by default.
 const HEARTBEAT_MAX: Duration = Duration::from_secs(5);
@@ -44,7 +45,7 @@ fn wait_lost(lab: &Lab, by: usize, index: usize, at_last: NodeState, since: Inst
 
 /// Every node sees every node as ready, with everything that a line of the table has.
 fn wait_all_well(lab: &Lab) {
-    lab.cluster.wait_ready(TIMEOUT).unwrap();
+    lab.wait_ready();
     let well = |node: &NodeStatus, own: bool| {
         node.state == NodeState::Ready
             && node.role.is_some()
@@ -129,13 +130,14 @@ fn the_table_says_who_is_lost_on_postgres() {
 }
 
 #[test]
-fn the_table_says_who_is_lost_on_sqlite() {
-    let Some(mut lab) = Lab::start(&Setup::on(StoreKind::Sqlite)) else {
+fn the_table_says_who_is_lost_on_the_built_in_store() {
+    let Some(mut lab) = Lab::start(&Setup::default()) else {
         return;
     };
     wait_all_well(&lab);
     let (by, victim) = (lab.sequencer(), lab.follower(None));
-    let since = lab.cluster.kill(victim);
+    let since = Instant::now();
+    lab.cluster.kill_node(victim);
     wait_state(&lab, by, victim, NodeState::LostLink);
     wait_lost(&lab, by, victim, NodeState::Lost, since);
     let text = lab.prints(victim, &["status", "--from-database"]);
@@ -164,7 +166,7 @@ fn a_fixed_set_of_nodes() {
     let setup = Setup {
         egress: "all",
         cluster_extra: "\n[detect]\nenabled = false\n",
-        ..Setup::on(StoreKind::BuiltIn)
+        ..Setup::default()
     };
     let Some(mut lab) = Lab::start(&setup) else { return };
     let victim = lab.sequencer();
@@ -178,26 +180,18 @@ fn a_fixed_set_of_nodes() {
     assert!(!before.is_empty() && after.len() > before.len(), "{after:?}");
     after.dedup();
     assert_eq!(after, ["ready: 0, 1, 2 of 3"], "all from the start, and never others");
-    let transcript = conversation.finish();
-    assert_eq!((transcript.broken.clone(), transcript.bytes_lost()), (None, 0));
-    lab.cluster.start_node(victim).unwrap();
-    lab.cluster.wait_ready(TIMEOUT).unwrap();
+    assert_whole(conversation);
+    lab.bring_up(&[victim]);
     lab.assert_digests_equal();
 }
 
 #[test]
 fn only_who_was_put_out_is_readmitted() {
-    let Some(lab) = Lab::start(&Setup::on(StoreKind::Sqlite)) else {
+    let Some(lab) = Lab::start(&Setup::default()) else {
         return;
     };
-    let refused = |name: &str, code: i32, words: &str| {
-        let output = lab.quorate(0, &["node", "readmit", name]).output().unwrap();
-        let text = String::from_utf8_lossy(&output.stderr).into_owned();
-        assert_eq!(output.status.code(), Some(code), "{text}");
-        assert!(text.contains(words), "{text}");
-    };
-    refused("nobody", 64, "not a node of this cluster");
-    refused(&node(1), 65, "is not evicted");
+    lab.fails(0, &["node", "readmit", "nobody"], 64, "not a node of this cluster");
+    lab.fails(0, &["node", "readmit", &node(1)], 65, "is not evicted");
     // The node checks it, too.
     let client = || Client::connect(&lab.cluster.admin_socket(0)).unwrap();
     let readmit = |name: &str| client().readmit(name, None);
@@ -220,11 +214,11 @@ fn who_was_put_out_is_told_of_and_readmitted() {
     let setup = Setup {
         cluster_extra: OFTEN,
         node_extra: Box::leak(node_extra.into_boxed_str()), // as long as the process
-        ..Setup::on(StoreKind::Postgres)
+        ..Setup::default()
     };
     let Some(mut lab) = Lab::start(&setup) else { return };
     wait_all_well(&lab);
-    wait_for_checkpoints(&lab, 1);
+    lab.wait_for_checkpoint();
     let (by, victim) = (lab.sequencer(), lab.follower(None));
     flip_bits(lab.cluster.pid(victim).unwrap());
     wait_state(&lab, by, victim, NodeState::Evicted);
@@ -246,11 +240,9 @@ fn who_was_put_out_is_told_of_and_readmitted() {
         lines.sort_unstable();
         lines == survivors
     };
-    lab.cluster
-        .wait_for("both others to run the hook", TIMEOUT, all_told)
-        .unwrap();
+    lab.wait("both others to run the hook", all_told);
 
-    lab.cluster.kill(victim); // it has stopped itself: only forget it
+    lab.wait_for_end(victim);
     let said = lab.prints(by, &["node", "readmit", &node(victim)]);
     assert!(said.contains("is readmitted by entry"), "{said}");
     assert_eq!(lab.cluster.status(by).unwrap().evicted, []);

@@ -2,8 +2,8 @@
 
 use std::fs;
 
+use harness::echo::assert_whole;
 use harness::lab::{Lab, Setup, StoreKind};
-use quorate_demo::client::{Conversation, Pace};
 
 fn set(lab: &Lab, value: bool) {
     let file = lab.with_checkpoint_key("database_blocks", value);
@@ -28,11 +28,11 @@ fn start_empty(lab: &mut Lab, nodes: &[usize]) {
 fn blocks_leave_the_database_and_come_back_under_a_connection() {
     let Some(mut lab) = Lab::start(&Setup {
         cluster_extra: "[checkpoint]\nevery_s = 1\nkeep = 6\nkeep_s = 0\n",
-        ..Setup::floating(StoreKind::Postgres)
+        ..Setup::floating().with_store(StoreKind::Postgres)
     }) else {
         return;
     };
-    let conversation = Conversation::start(lab.guest(7), 256, Pace::WhenBack).unwrap();
+    let conversation = lab.converse();
     let rows = "SELECT (SELECT count(*) FROM block) + (SELECT count(*) FROM content)";
     lab.wait_for_checkpoint();
     let other_key = lab.with_checkpoint_key("sql_blocks", false);
@@ -80,6 +80,5 @@ fn blocks_leave_the_database_and_come_back_under_a_connection() {
     lab.wait_for_checkpoint();
     start_empty(&mut lab, &[0, 1, 2]);
     lab.goes_on(&conversation);
-    let transcript = conversation.finish();
-    assert_eq!((transcript.bytes_lost(), &transcript.broken), (0, &None));
+    assert_whole(conversation);
 }

@@ -7,6 +7,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
+use harness::echo::assert_whole;
 use harness::flood;
 use harness::lab::{Lab, Setup, StoreKind, TIMEOUT, guest};
 use quorate_demo::topology::{self, TAP, inside, node, peer_address};
@@ -101,7 +102,7 @@ fn broken_frames_are_counted_and_harm_nobody() {
     // Under `all`, any bytes are a valid packet of another IP protocol.
     let setup = Setup {
         network_extra: "forward = ['tcp/1-65535', 'udp/1-65535', 'icmp']\n",
-        ..Setup::on(StoreKind::Sqlite)
+        ..Setup::default()
     };
     let Some(lab) = Lab::start(&setup) else { return };
     let entry = lab.cluster.router.route().node.unwrap();
@@ -118,15 +119,13 @@ fn broken_frames_are_counted_and_harm_nobody() {
         .wait_for("the broken frames to be counted", TIMEOUT, || dropped(&lab) >= enough)
         .unwrap_or_else(|error| panic!("{} of {enough}: {error}", dropped(&lab)));
     bulk::echo(guest(7), &bulk::payload(200_000)).unwrap();
-    let transcript = conversation.finish();
-    assert_eq!((transcript.broken.clone(), transcript.bytes_lost()), (None, 0));
-    lab.assert_digests_equal();
+    lab.assert_survived(conversation);
 }
 
 /// The log gets only as many as there may be half connections; who connects meanwhile proves its address, and is served.
 #[test]
 fn a_flood_from_forged_addresses_stays_out_of_the_log() {
-    let Some(lab) = Lab::start(&Setup::on(StoreKind::BuiltIn)) else {
+    let Some(lab) = Lab::start(&Setup::default()) else {
         return;
     };
     let entry = lab.cluster.router.route().node.unwrap();
@@ -147,9 +146,7 @@ fn a_flood_from_forged_addresses_stays_out_of_the_log() {
     // From another node: it knows the cookies, too.
     lab.prefer((entry + 1) % 3);
     bulk::echo(guest(7), &bulk::payload(50_000)).unwrap();
-    let transcript = conversation.finish();
-    assert_eq!((transcript.broken.clone(), transcript.bytes_lost()), (None, 0));
-    lab.assert_digests_equal();
+    lab.assert_survived(conversation);
 }
 
 /// Start a daemon from `config` in the namespace of node `index`; it must end with this code and say `word`.
@@ -164,7 +161,7 @@ fn refused(index: usize, config: &std::path::Path, (code, word): (i32, &str)) {
 
 #[test]
 fn a_second_daemon_is_refused() {
-    let Some(lab) = Lab::start(&Setup::on(StoreKind::Sqlite)) else {
+    let Some(lab) = Lab::start(&Setup::default()) else {
         return;
     };
     let directory = lab.cluster.node_directory(0);
@@ -181,21 +178,20 @@ fn a_second_daemon_is_refused() {
         .replace(TAP, "vm9");
     fs::write(directory.join("node2.toml"), config).unwrap();
     refused(0, &directory.join("node2.toml"), (75, "admin.sock"));
-    let transcript = conversation.finish();
-    assert_eq!((transcript.broken.clone(), transcript.bytes_lost()), (None, 0));
-    lab.cluster.wait_ready(TIMEOUT).unwrap();
+    assert_whole(conversation);
+    lab.wait_ready();
     lab.assert_digests_equal();
 }
 
 /// It would compute something else, and be evicted: it waits until the others are upgraded, too.
 #[test]
 fn a_node_of_another_build_waits_for_the_others() {
-    let Some(mut lab) = Lab::start(&Setup::on(StoreKind::Sqlite)) else {
+    let Some(mut lab) = Lab::start(&Setup::default()) else {
         return;
     };
     let victim = lab.follower(None);
     let others: Vec<usize> = (0..3).filter(|index| *index != victim).collect();
-    lab.cluster.kill(victim);
+    lab.cluster.kill_node(victim);
     let directory = lab.cluster.node_directory(victim);
     let (program, log) = (directory.join("quorate"), directory.join("other.log"));
     fs::copy(env!("CARGO_BIN_EXE_quorate"), &program).unwrap();
@@ -207,10 +203,10 @@ fn a_node_of_another_build_waits_for_the_others() {
     command.stderr(fs::File::create(&log).unwrap());
     let mut upgraded = topology::spawn(&node(victim), &mut command).unwrap();
     let waits = || fs::read_to_string(&log).unwrap().contains("a different build");
-    lab.cluster.wait_for("the node to wait", TIMEOUT, waits).unwrap();
+    lab.wait("the node to wait", waits);
     assert!(lab.cluster.status(victim).is_none(), "it does not run");
     for index in others {
-        lab.cluster.kill(index);
+        lab.cluster.kill_node(index);
     }
     lab.wait_readiness(victim, Readiness::Ready);
     upgraded.kill().unwrap();
@@ -224,7 +220,7 @@ fn a_node_follows_no_other_log() {
         return;
     };
     let victim = lab.follower(None);
-    lab.cluster.kill(victim);
+    lab.cluster.kill_node(victim);
     let directory = lab.cluster.node_directory(victim);
     let cluster = fs::read_to_string(directory.join("cluster.toml")).unwrap();
     let store = format!("sqlite:{}", directory.join("other.sqlite").display());
@@ -236,20 +232,19 @@ fn a_node_follows_no_other_log() {
     let config = config.replace("cluster.toml", "cluster2.toml");
     fs::write(directory.join("node2.toml"), config).unwrap();
     refused(victim, &directory.join("node2.toml"), (78, "log-id"));
-    lab.cluster.start_node(victim).unwrap();
-    lab.cluster.wait_ready(TIMEOUT).unwrap();
+    lab.bring_up(&[victim]);
     lab.assert_digests_equal();
 }
 
 /// Its number is another node's: it must not push that one out.
 #[test]
 fn a_node_whose_file_lists_the_nodes_in_another_order_does_not_start() {
-    let Some(mut lab) = Lab::start(&Setup::on(StoreKind::Sqlite)) else {
+    let Some(mut lab) = Lab::start(&Setup::default()) else {
         return;
     };
     let wrong = lab.follower(None);
     let other = lab.follower(Some(wrong));
-    lab.cluster.kill(wrong);
+    lab.cluster.kill_node(wrong);
     let directory = lab.cluster.node_directory(wrong);
     let names = [wrong, other].map(|index| format!("name = \"{}\"", node(index)));
     let settings = fs::read_to_string(directory.join("cluster.toml")).unwrap();
@@ -266,14 +261,13 @@ fn a_node_whose_file_lists_the_nodes_in_another_order_does_not_start() {
     fs::write(directory.join("cluster.toml"), swapped).unwrap();
     refused(wrong, &directory.join("node.toml"), (78, "different orders"));
     fs::write(directory.join("cluster.toml"), settings).unwrap();
-    lab.cluster.start_node(wrong).unwrap();
-    lab.cluster.wait_ready(TIMEOUT).unwrap();
+    lab.bring_up(&[wrong]);
     lab.assert_digests_equal();
 }
 
 #[test]
 fn a_node_with_another_cluster_key_stays_outside() {
-    let Some(mut lab) = Lab::start(&Setup::on(StoreKind::BuiltIn)) else {
+    let Some(mut lab) = Lab::start(&Setup::default()) else {
         return;
     };
     let unknown_source = lab.follower(None);
@@ -281,7 +275,7 @@ fn a_node_with_another_cluster_key_stays_outside() {
     let conversation = lab.converse();
     let sequencer = lab.sequencer();
     let term = lab.cluster.status(sequencer).unwrap().term;
-    lab.cluster.kill(unknown_source);
+    lab.cluster.kill_node(unknown_source);
     let directory = lab.cluster.node_directory(unknown_source);
     let key = fs::File::options()
         .write(true)
@@ -312,12 +306,7 @@ fn a_node_with_another_cluster_key_stays_outside() {
             (0..3).all(|index| complaints(index) > 0)
         })
         .unwrap();
-    let heard = conversation.echoes();
-    lab.cluster
-        .wait_for("much more conversation", TIMEOUT, || {
-            conversation.echoes() > heard + 600
-        })
-        .unwrap();
+    (0..6).for_each(|_| lab.goes_on(&conversation));
     for index in 0..3 {
         let addresses = if index == unknown_source { 2 } else { 1 };
         let minutes = 1 + started.elapsed().as_secs() as usize / 60;
@@ -328,14 +317,12 @@ fn a_node_with_another_cluster_key_stays_outside() {
     assert_ne!(outside.readiness, quorate_protocol::replica::Readiness::Ready);
     let status = lab.cluster.status(sequencer).unwrap();
     assert_eq!(status.term, term, "the stranger disturbed");
-    let transcript = conversation.finish();
-    assert_eq!((transcript.broken.clone(), transcript.bytes_lost()), (None, 0));
-    lab.assert_digests_equal();
+    lab.assert_survived(conversation);
 }
 
 #[test]
 fn unknown_sources_at_the_peer_port_get_nothing() {
-    let Some(lab) = Lab::start(&Setup::on(StoreKind::Sqlite)) else {
+    let Some(lab) = Lab::start(&Setup::default()) else {
         return;
     };
     let conversation = lab.converse();
@@ -364,7 +351,5 @@ fn unknown_sources_at_the_peer_port_get_nothing() {
         "{links:?}"
     );
     assert_eq!(links.links_up, 2, "{links:?}");
-    let transcript = conversation.finish();
-    assert_eq!((transcript.broken.clone(), transcript.bytes_lost()), (None, 0));
-    lab.assert_digests_equal();
+    lab.assert_survived(conversation);
 }

@@ -1,10 +1,9 @@
-//! Other people's systems, as they come: they boot on three nodes, of which one dies meanwhile.
+//! Other people's systems, as they come, on clusters. `machine/tests/systems/systems` boots the distributions, and cuts them on the way.
 
 use std::path::Path;
 use std::time::Duration;
 
-use harness::lab::guests::built_with;
-use harness::lab::{GuestKind, Lab, Setup, StoreKind, TIMEOUT, built, debian};
+use harness::lab::{GuestKind, Lab, Setup, built, debian};
 use harness::skip;
 use quorate_demo::ssh;
 
@@ -44,7 +43,7 @@ fn micropython_boots_while_a_node_dies() {
 /// A slow host does this to a node of the demo.
 #[test]
 fn the_console_comes_from_a_node_that_saw_the_boot() {
-    let Some(mut lab) = Lab::start(&Setup::on(StoreKind::Sqlite)) else {
+    let Some(mut lab) = Lab::start(&Setup::default()) else {
         return;
     };
     let (late, early) = (0, lab.cluster.console_node(Some(0)).unwrap());
@@ -55,9 +54,7 @@ fn the_console_comes_from_a_node_that_saw_the_boot() {
         lab.wait("another checkpoint", || newest(&lab) > seen);
         seen = newest(&lab);
     }
-    lab.cluster.kill(late);
-    lab.cluster.start_node(late).unwrap();
-    lab.cluster.wait_ready(TIMEOUT).unwrap();
+    lab.restart(&[late]);
     let started_after = |index| lab.cluster.status(index).unwrap().started_after;
     assert!(started_after(late) > started_after(early));
     let third = 3 - early - late;
@@ -90,36 +87,18 @@ fn the_directory_on_a_pc_survives_two_hosts() {
     assert!(object["acknowledged"].as_u64() > Some(0), "{object}");
 }
 
-/// Each boots for a minute or more.
-#[test]
-#[ignore = "takes minutes: make test-all"]
-fn every_image_boots_while_a_node_dies() {
-    let systems = [
-        "debian-arm64",
-        "alpine-arm64",
-        "alpine-x86-64",
-        "installer-arm64",
-        "installer-x86-64",
-    ];
-    for system in systems {
-        boots(&built_with("tests/guests/images/build", &[system]), &[]);
-    }
-    boots(&built("tests/guests/debian/disk"), &[]);
-}
-
 #[test]
 #[ignore = "takes minutes: make test-all"]
 fn a_cloud_image_learns_its_name_its_keys_and_its_files() {
     GuestKind::Cloud.settings(); // while there is a way to Debian's packages
     let setup = Setup {
         guest: GuestKind::Cloud,
-        ..Setup::on(StoreKind::Sqlite)
+        nodes: 2,
+        ..Setup::default()
     };
-    let Some(mut lab) = Lab::start(&setup) else {
+    let Some(lab) = Lab::start(&setup) else {
         return skip("no cluster here");
     };
-    let victim = lab.sequencer();
-    lab.cluster.kill(victim);
     let key = debian().ssh_key();
     let time_limit = Duration::from_secs(900);
     let mut said = String::new();

@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use std::path::Path;
 
 use harness::lab::guests::built_with;
-use harness::lab::{GuestKind, Lab, Setup, StoreKind, TIMEOUT};
+use harness::lab::{GuestKind, Lab, Setup, TIMEOUT};
 use quorate_demo::client::connect;
 
 use crate::screen_text::VGA_BIOS;
@@ -64,7 +64,7 @@ fn debian_is_installed_from_a_cd_while_a_host_is_lost() {
         guest_extra: settings(disk.path()).leak(),
         network_extra: "dns = ['10.77.0.1']\n",
         cluster_extra: "\n[checkpoint]\nevery_s = 120\n",
-        ..Setup::on(StoreKind::BuiltIn)
+        ..Setup::default()
     };
     let Some(mut lab) = Lab::start(&setup) else { return };
     for (typed, shown) in [

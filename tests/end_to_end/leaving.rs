@@ -2,7 +2,7 @@
 
 use std::process::{Command, Stdio};
 
-use harness::lab::{GuestKind, Lab, Setup, StoreKind, TIMEOUT, debian_on};
+use harness::lab::{GuestKind, Lab, Setup, TIMEOUT, debian_on};
 use harness::shell::output;
 use harness::terminal::Terminal;
 
@@ -12,7 +12,7 @@ fn qemu_boots_an_exported_disk_and_finds_what_the_guest_wrote() {
     let setup = Setup {
         guest: GuestKind::PcShell,
         nodes: 1,
-        ..Setup::on(StoreKind::Sqlite)
+        ..Setup::default()
     };
     let Some(lab) = Lab::start(&setup) else { return };
     let mut shell = Terminal::open(&lab, 0);
@@ -63,7 +63,7 @@ fn qemu_boots_an_exported_disk_and_finds_what_the_guest_wrote() {
 
 #[test]
 fn a_board_without_a_button_is_forced_off_and_started_again() {
-    let Some(lab) = Lab::start(&Setup::on(StoreKind::Sqlite)) else {
+    let Some(lab) = Lab::start(&Setup::default()) else {
         return;
     };
     lab.fails(0, &["guest", "stop"], 75, "stop --force");

@@ -3,9 +3,10 @@
 use std::process::{Child, Stdio};
 use std::time::Duration;
 
+use harness::by_seed;
 use harness::lab::{Lab, Setup, StoreKind};
 use harness::postgres::{Options, Postgres};
-use quorate_demo::client::{Conversation, Pace};
+use quorate_demo::client::Conversation;
 use quorate_demo::topology::{PEERS, node, spawn};
 use quorate_guest::settings::{Config, Moves};
 use quorate_protocol::log::{Lease, Log, NodeId};
@@ -61,18 +62,13 @@ fn restart(lab: &mut Lab, index: usize) {
 
 #[test]
 fn one_connection_lives_in_every_kind_of_store() {
-    moves_through_all_stores("[checkpoint]\nevery_s = 1\n");
-}
-
-#[test]
-fn one_connection_lives_in_every_kind_of_store_with_the_blocks_on_the_nodes() {
-    moves_through_all_stores("[checkpoint]\nevery_s = 1\nsql_blocks = false\ndatabase_blocks = false\n");
-}
-
-fn moves_through_all_stores(cluster_extra: &'static str) {
+    let cluster_extra = by_seed([
+        "[checkpoint]\nevery_s = 1\n",
+        "[checkpoint]\nevery_s = 1\nsql_blocks = false\ndatabase_blocks = false\n",
+    ]);
     let Some(mut lab) = Lab::start(&Setup {
         cluster_extra,
-        ..Setup::floating(StoreKind::Sqlite)
+        ..Setup::floating().with_store(StoreKind::Sqlite)
     }) else {
         return;
     };
@@ -86,7 +82,7 @@ fn moves_through_all_stores(cluster_extra: &'static str) {
         return;
     };
     let (sqlite, url) = (lab.cluster.store_url(), postgres.tls_url("10.9.0.254"));
-    let conversation = Conversation::start(lab.guest(7), 256, Pace::WhenBack).unwrap();
+    let conversation = lab.converse();
     lab.wait_for_checkpoint();
 
     // A node that is away learns of it from the others, with the certificates.
@@ -125,15 +121,13 @@ fn moves_through_all_stores(cluster_extra: &'static str) {
     lab.wait_for_checkpoint();
     (0..3).for_each(|index| restart(&mut lab, index));
     wait_until_in(&lab, "sqlite:", &conversation);
-    let transcript = conversation.finish();
-    assert_eq!((transcript.bytes_lost(), &transcript.broken), (0, &None));
-    lab.assert_digests_equal();
+    lab.assert_survived(conversation);
     lab.prints(1, &["log", "verify"]);
 }
 
 #[test]
 fn a_recovery_opens_no_second_store_beside_a_move() {
-    let Some(mut lab) = Lab::start(&Setup::floating(StoreKind::Sqlite)) else {
+    let Some(mut lab) = Lab::start(&Setup::floating().with_store(StoreKind::Sqlite)) else {
         return;
     };
     let (former, url) = (
@@ -189,7 +183,7 @@ fn a_recovery_opens_no_second_store_beside_a_move() {
 
 #[test]
 fn the_machine_stays_unless_every_node_can_use_the_new_store() {
-    let Some(lab) = Lab::start(&Setup::floating(StoreKind::Sqlite)) else {
+    let Some(lab) = Lab::start(&Setup::floating().with_store(StoreKind::Sqlite)) else {
         return;
     };
     let options = Options {

@@ -3,9 +3,11 @@
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
-use harness::lab::{Lab, Setup, StoreKind, TIMEOUT, guest};
+use harness::echo::assert_whole;
+use harness::echo::stream;
+use harness::lab::{Lab, Setup, guest};
 use harness::skip;
-use quorate_demo::client::{Conversation, Pace, get};
+use quorate_demo::client::get;
 use quorate_demo::cluster::FIRMWARE_IPV6;
 use quorate_demo::topology::{SEGMENT, has_ipv6, inside, own_address};
 
@@ -41,7 +43,7 @@ pub fn udp_echo_of(to: SocketAddr, sizes: &[usize]) {
 fn every_node_has_an_address_of_its_own() {
     let setup = Setup {
         own_addresses: true,
-        ..Setup::on(StoreKind::Sqlite)
+        ..Setup::default()
     };
     let Some(mut lab) = Lab::start(&setup) else { return };
     let data = bulk::payload(1 << 20);
@@ -84,7 +86,7 @@ fn a_guest_over_ipv6() {
     if !has_ipv6() {
         return skip("this kernel has no IPv6");
     }
-    let Some(mut lab) = Lab::start(&Setup::on(StoreKind::BuiltIn)) else {
+    let Some(mut lab) = Lab::start(&Setup::default()) else {
         return;
     };
     let address = |port| SocketAddr::new(FIRMWARE_IPV6.into(), port);
@@ -98,21 +100,11 @@ fn a_guest_over_ipv6() {
 
     // A connection goes on through another node when its own dies.
     let victim = lab.cluster.router.route().node.unwrap();
-    let conversation = Conversation::start(address(7), 256, Pace::Every(Duration::from_millis(5))).unwrap();
-    let goes_on = |lab: &Lab| {
-        let heard = conversation.echoes();
-        let more = || conversation.echoes() > heard + 100;
-        lab.cluster
-            .wait_for("the conversation to go on", TIMEOUT, more)
-            .unwrap();
-    };
-    goes_on(&lab);
+    let conversation = stream(address(7));
+    lab.goes_on(&conversation);
     lab.cluster.kill(victim);
-    goes_on(&lab);
-    let transcript = conversation.finish();
-    eprintln!("longest gap {:.0?}", transcript.longest_gap(None));
-    assert_eq!((transcript.broken.clone(), transcript.bytes_lost()), (None, 0));
-    lab.assert_digests_equal();
+    lab.goes_on(&conversation);
+    lab.assert_survived(conversation);
 }
 
 #[test]
@@ -120,7 +112,7 @@ fn a_guest_on_a_plain_segment() {
     let setup = Setup {
         mode: "l2",
         egress: "leader",
-        ..Setup::on(StoreKind::Sqlite)
+        ..Setup::default()
     };
     let Some(mut lab) = Lab::start_nodes(&setup) else {
         return;
@@ -146,19 +138,12 @@ fn a_guest_on_a_plain_segment() {
     lab.assert_digests_equal();
 
     // The station moves to another port of the segment when its node dies.
-    let conversation = Conversation::start(address(7), 256, Pace::Every(Duration::from_millis(5))).unwrap();
+    let conversation = stream(address(7));
     let victim = lab.sequencer();
     lab.cluster.kill(victim);
     lab.sequencer();
-    let heard = conversation.echoes();
-    lab.cluster
-        .wait_for("the conversation to go on", TIMEOUT, || {
-            conversation.echoes() > heard + 100
-        })
-        .unwrap();
-    let transcript = conversation.finish();
-    eprintln!("longest gap {:.0?}", transcript.longest_gap(None));
-    assert_eq!((transcript.broken.clone(), transcript.bytes_lost()), (None, 0));
+    lab.goes_on(&conversation);
+    assert_whole(conversation);
     assert!(get(address(80), "/").is_ok());
     lab.assert_digests_equal();
 }

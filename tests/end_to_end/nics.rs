@@ -5,7 +5,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use etherparse::PacketBuilder;
-use harness::lab::{GuestKind, Lab, Setup, StoreKind, TIMEOUT};
+use harness::lab::{GuestKind, Lab, Setup, TIMEOUT};
 use harness::terminal::Terminal;
 use netbridge::tap::Options;
 use netbridge::{Mac, Port, Tap, vlan};
@@ -119,7 +119,7 @@ fn two_nics_and_a_vlan() {
         guest: GuestKind::Shell,
         second_nic: true,
         cluster_extra: "[checkpoint]\nevery_s = 2\n",
-        ..Setup::on(StoreKind::BuiltIn)
+        ..Setup::default()
     };
     let Some(mut lab) = Lab::start(&setup) else { return };
     let settings = settings::Config::at_start(&lab.cluster.node_directory(0).join("node.toml")).unwrap();

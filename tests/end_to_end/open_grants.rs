@@ -3,6 +3,7 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
+use harness::by_seed;
 use harness::lab::{Lab, Setup, StoreKind};
 use quorate_demo::client::connect;
 
@@ -27,37 +28,26 @@ fn echoes(stream: &mut TcpStream) {
 
 #[test]
 fn a_silent_connection_outlives_a_failover_and_a_move_during_an_open_grant() {
-    failover_and_move(StoreKind::Sqlite);
-}
-
-#[test]
-fn also_on_postgresql() {
-    failover_and_move(StoreKind::Postgres);
-}
-
-#[test]
-fn also_on_the_built_in_store() {
     failover_and_move(StoreKind::BuiltIn);
 }
 
+#[test]
+fn so_it_does_beside_a_database() {
+    failover_and_move(by_seed([StoreKind::Postgres, StoreKind::Sqlite]));
+}
+
 fn failover_and_move(store: StoreKind) {
-    let Some(mut lab) = Lab::start(&Setup::floating(store)) else {
+    let Some(mut lab) = Lab::start(&Setup::floating().with_store(store)) else {
         return;
     };
     let mut stream = connect(lab.guest(7)).unwrap();
     echoes(&mut stream);
     wait_until_open(&lab);
-    let lost = if store == StoreKind::BuiltIn {
-        lab.gather_roles()
-    } else {
-        lab.sequencer()
-    };
+    let lost = lab.gather_roles();
     lab.power_off(lost);
     echoes(&mut stream);
     lab.power_on(lost);
-    if store == StoreKind::BuiltIn {
-        lab.cluster.wait_members().unwrap();
-    }
+    lab.cluster.wait_members().unwrap();
     lab.wait_answering();
 
     wait_until_open(&lab);

@@ -2,9 +2,9 @@
 
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
 
-use harness::lab::{Lab, Setup, StoreKind, TIMEOUT, guest};
+use harness::by_seed;
+use harness::lab::{Lab, Setup, StoreKind, guest};
 use harness::terminal::Terminal;
 use quorate_node::admin::{AdminError, Client};
 use quorate_protocol::log::Button;
@@ -39,12 +39,12 @@ impl Drop for Console {
 fn all_show(lab: &Lab, consoles: &[Console], text: &str) {
     let what = format!("every console to show {text:?}");
     let shown = || consoles.iter().all(|console| console.terminal.shows(text));
-    lab.cluster.wait_for(&what, TIMEOUT, shown).unwrap();
+    lab.wait(&what, shown);
 }
 
 #[test]
 fn consoles_and_resets() {
-    let Some(lab) = Lab::start(&Setup::on(StoreKind::Sqlite)) else {
+    let Some(lab) = Lab::start(&Setup::default()) else {
         return;
     };
     let mut consoles = [Console::open(&lab, 0), Console::open(&lab, 1)];
@@ -62,15 +62,11 @@ fn consoles_and_resets() {
     let before = boots(&lab);
     consoles[0].terminal.type_in("reboot\n");
     all_show(&lab, &consoles, "rebooting");
-    lab.cluster
-        .wait_for("the guest to boot again", TIMEOUT, || boots(&lab) == before + 1)
-        .unwrap();
+    lab.wait("the guest to boot again", || boots(&lab) == before + 1);
     lab.assert_digests_equal();
 
     lab.prints(2, &["reset"]);
-    lab.cluster
-        .wait_for("the guest to boot once more", TIMEOUT, || boots(&lab) == before + 2)
-        .unwrap();
+    lab.wait("the guest to boot once more", || boots(&lab) == before + 2);
     lab.assert_digests_equal();
     bulk::upload(guest(80), &bulk::payload(100_000)).unwrap();
     lab.assert_digests_equal();
@@ -94,18 +90,16 @@ fn packets(file: &std::path::Path, filter: &str) -> usize {
 
 #[test]
 fn captures() {
-    let Some(lab) = Lab::start(&Setup::on(StoreKind::Sqlite)) else {
+    let Some(lab) = Lab::start(&Setup::default()) else {
         return;
     };
     let node = lab.cluster.router.route().node.unwrap();
     let file = lab.cluster.node_directory(node).join("capture.pcapng");
     let mut capture = lab.quorate(node, &["capture", "--duration", "5"]);
     let mut capture = capture.arg(&file).spawn().unwrap();
-    lab.cluster
-        .wait_for("the capture to begin", TIMEOUT, || {
-            std::fs::metadata(&file).is_ok_and(|metadata| metadata.len() > 0)
-        })
-        .unwrap();
+    lab.wait("the capture to begin", || {
+        std::fs::metadata(&file).is_ok_and(|metadata| metadata.len() > 0)
+    });
     bulk::upload(guest(80), &bulk::payload(100_000)).unwrap();
     assert!(capture.wait().unwrap().success());
     let address = guest(0).ip();
@@ -116,13 +110,13 @@ fn captures() {
 
 #[test]
 fn the_log_can_be_read_while_it_grows() {
-    for store in [StoreKind::Sqlite, StoreKind::Postgres] {
+    for store in [StoreKind::BuiltIn, by_seed([StoreKind::Postgres, StoreKind::Sqlite])] {
         let Some(lab) = Lab::start(&Setup::on(store)) else {
             return;
         };
         let conversation = lab.converse();
         let long = || lab.cluster.status(0).is_some_and(|status| status.committed >= 20);
-        lab.cluster.wait_for("a log of twenty entries", TIMEOUT, long).unwrap();
+        lab.wait("a log of twenty entries", long);
         let tail = lab.prints(0, &["log", "tail", "-n", "20", "--json"]);
         let entries: Vec<serde_json::Value> = tail.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
         assert!(entries.len() >= 20, "{tail}");
@@ -149,9 +143,7 @@ fn the_log_can_be_read_while_it_grows() {
             (&"node1".into(), &"ready".into())
         );
         assert!(lab.prints(1, &["status"]).contains("readiness"));
-        let transcript = conversation.finish();
-        assert_eq!((transcript.broken.clone(), transcript.bytes_lost()), (None, 0));
-        lab.assert_digests_equal();
+        lab.assert_survived(conversation);
     }
 }
 
@@ -175,9 +167,7 @@ fn wait_operators(lab: &Lab, names: &[&str]) {
             .is_some_and(|status| status.operators == names)
     };
     let what = format!("the operators to be {names:?}");
-    lab.cluster
-        .wait_for(&what, TIMEOUT, || lab.cluster.running().into_iter().all(are))
-        .unwrap();
+    lab.wait(&what, || lab.cluster.running().into_iter().all(are));
 }
 
 /// Restarts node `index` without operators in its settings.
@@ -187,9 +177,7 @@ fn restart_without_operators(lab: &mut Lab, index: usize, lines: &str) {
     assert!(settings.contains(lines), "{settings}");
     std::fs::write(&file, settings.replace(lines, "")).unwrap();
     lab.cluster.terminate(index);
-    while lab.cluster.ended(index).is_none() {
-        std::thread::sleep(Duration::from_millis(5));
-    }
+    lab.wait_for_end(index);
     lab.cluster.start_node(index).unwrap();
     lab.wait_answering();
 }
@@ -203,7 +191,7 @@ fn only_operators_type_and_reset() {
     key_of("mallory", &file("mallory"));
     let setup = Setup {
         cluster_extra: lines.clone().leak(),
-        ..Setup::on(StoreKind::BuiltIn)
+        ..Setup::default()
     };
     let Some(mut lab) = Lab::start(&setup) else {
         return;
@@ -240,9 +228,7 @@ fn only_operators_type_and_reset() {
             lab.wait_answering();
             lab.guest_counter("boots") == boots
         };
-        lab.cluster
-            .wait_for("the guest to boot again", TIMEOUT, booted)
-            .unwrap();
+        lab.wait("the guest to boot again", booted);
     };
     assert!(command(&lab, &["reset"], Some("alice")).status().unwrap().success());
     boots(&lab, before + 1);

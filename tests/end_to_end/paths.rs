@@ -1,28 +1,17 @@
 //! The path from clients to a node: hosts that lose it, their firewalls and bridges, and switches that snoop.
 
-use std::net::SocketAddr;
-use std::time::Duration;
-
+use harness::echo::assert_whole;
+use harness::echo::stream;
 use harness::lab::lan::{DROPS_FORWARDED, nft};
-use harness::lab::{GuestKind, Lab, Setup, StoreKind};
+use harness::lab::{GuestKind, Lab, Setup};
 use harness::shell::{printed, sh};
-use quorate_demo::client::{Conversation, Pace};
+use quorate_demo::client::Conversation;
 use quorate_demo::topology::switch::{BRIDGE, FLOATING, FLOATING_IPV6};
 use quorate_demo::topology::{EXTERNAL, PEERS, PREFIX, TAP, UPLINK, node, output};
 use quorate_protocol::replica::Readiness;
 
 use crate::networks::{FALLBACK, udp_echo, udp_echo_of};
 use crate::switch::{ADDRESSES, bridged_on, floating};
-
-pub fn stream(to: SocketAddr) -> Conversation {
-    Conversation::start(to, 256, Pace::Every(Duration::from_millis(5))).unwrap()
-}
-
-pub fn assert_whole(conversation: Conversation) {
-    let transcript = conversation.finish();
-    eprintln!("longest gap {:.0?}", transcript.longest_gap(None));
-    assert_eq!((transcript.broken.as_deref(), transcript.bytes_lost()), (None, 0));
-}
 
 /// After `strike` the speaker gives up, all name the `hop`, and `conversation` goes on. Returns that node.
 fn speaker_gives_up(lab: &Lab, conversation: &Conversation, hop: &str, strike: impl FnOnce(usize)) -> usize {
@@ -55,10 +44,10 @@ fn speaker_gives_up(lab: &Lab, conversation: &Conversation, hop: &str, strike: i
 
 #[test]
 fn a_speaker_that_clients_cannot_reach_gives_up_and_the_hop_is_named() {
-    let Some(lab) = floating(&Setup::floating(StoreKind::BuiltIn)) else {
+    let Some(lab) = floating(&Setup::floating()) else {
         return;
     };
-    let conversation = stream((FLOATING, 7).into());
+    let conversation = stream((FLOATING, 7));
     speaker_gives_up(&lab, &conversation, "network", |speaker| lab.cut_off(&[speaker]));
     lab.cut_off(&[]);
     for (hop, rule) in [("host-to-node", "oifname"), ("node-to-host", "iifname")] {
@@ -68,18 +57,17 @@ fn a_speaker_that_clients_cannot_reach_gives_up_and_the_hop_is_named() {
         nft(&node(speaker), "delete table inet host");
     }
     lab.wait_reached();
-    assert_whole(conversation);
-    lab.assert_digests_equal();
+    lab.assert_survived(conversation);
 }
 
 #[test]
 fn of_two_nodes_the_one_with_the_neighbours_serves_and_without_any_both_do() {
     let setup = Setup {
         nodes: 2,
-        ..Setup::floating(StoreKind::BuiltIn)
+        ..Setup::floating()
     };
     let Some(lab) = floating(&setup) else { return };
-    let conversation = stream((FLOATING, 7).into());
+    let conversation = stream((FLOATING, 7));
     speaker_gives_up(&lab, &conversation, "network", |speaker| lab.cut_off(&[speaker]));
     lab.cut_off(&[0, 1]);
     lab.wait("both to serve without a probe", || {
@@ -88,16 +76,14 @@ fn of_two_nodes_the_one_with_the_neighbours_serves_and_without_any_both_do() {
     });
     (0..2).for_each(|index| lab.wait_readiness(index, Readiness::Ready));
     lab.cut_off(&[]);
-    lab.goes_on(&conversation);
-    assert_whole(conversation);
-    lab.assert_digests_equal();
+    lab.assert_survived(conversation);
 }
 
 #[test]
 fn of_two_nodes_that_know_no_neighbour_the_one_serves_that_hears_a_client_ask() {
     let setup = Setup {
         nodes: 2,
-        ..Setup::floating(StoreKind::Sqlite)
+        ..Setup::floating()
     };
     let Some(lab) = Lab::start_nodes(&setup) else { return };
     lab.wait_reached();
@@ -115,7 +101,7 @@ fn a_bridged_speaker_without_the_network_gives_up_and_its_bridge_keeps_its_mtu()
         return;
     };
     lab.wait_answering_at((FALLBACK, 80).into());
-    let conversation = stream((FALLBACK, 7).into());
+    let conversation = stream((FALLBACK, 7));
     let speaker = speaker_gives_up(&lab, &conversation, "network", |speaker| lab.cut_off(&[speaker]));
     lab.cut_off(&[]);
 
@@ -126,13 +112,12 @@ fn a_bridged_speaker_without_the_network_gives_up_and_its_bridge_keeps_its_mtu()
     assert!(ip(&format!("show master {BRIDGE}")).contains(TAP));
     assert!(ip(&format!("show dev {BRIDGE}")).contains("mtu 9000"));
     lab.wait_reached();
-    assert_whole(conversation);
-    lab.assert_digests_equal();
+    lab.assert_survived(conversation);
 }
 
 #[test]
 fn floating_addresses_pass_firewalls_that_forward_nothing_and_a_switch_that_snoops() {
-    let Some(lab) = floating(&Setup::floating(StoreKind::BuiltIn)) else {
+    let Some(lab) = floating(&Setup::floating()) else {
         return;
     };
     let _services = lab.start_lan_services();
@@ -147,7 +132,7 @@ fn floating_addresses_pass_firewalls_that_forward_nothing_and_a_switch_that_snoo
         wait_bypassed(&host);
     }
     lab.wait_reached();
-    let conversations = ADDRESSES.map(|address| stream((address, 7).into()));
+    let conversations = ADDRESSES.map(|address| stream((address, 7)));
     // The address leaves a host, and returns to it.
     let first = lab.speaker();
     let others = || (0..3).filter(move |index| *index != first);
@@ -163,7 +148,7 @@ fn floating_addresses_pass_firewalls_that_forward_nothing_and_a_switch_that_snoo
             .for_each(|index| drop(lab.prints(*index, &["node", "undrain"])));
         lab.wait_reached();
     }
-    conversations.into_iter().for_each(assert_whole);
+    conversations.into_iter().for_each(|it| drop(assert_whole(it)));
 
     let snoops = "mcast_query_response_interval 10 mcast_startup_query_interval 50 mcast_querier 1";
     sh(&format!("ip -n {PEERS} link set br0 type bridge {snoops}"));
@@ -180,14 +165,14 @@ fn floating_addresses_pass_firewalls_that_forward_nothing_and_a_switch_that_snoo
 
 #[test]
 fn with_anycast_the_firewall_is_passed_by_and_a_host_that_passes_nothing_on_loses_its_route() {
-    let Some(lab) = Lab::start(&Setup::on(StoreKind::BuiltIn)) else {
+    let Some(lab) = Lab::start(&Setup::default()) else {
         return;
     };
     lab.cluster.prepare_host(2).unwrap(); // the service restores only a rule that it has seen
     let services = lab.start_lan_services();
     lab.wait_reached();
     (0..3).for_each(|index| drop(nft(&node(index), DROPS_FORWARDED)));
-    let conversation = stream(lab.guest(7));
+    let conversation = lab.converse();
     let drops = |device: &str, what: &str| {
         format!(
             "table netdev host {{ chain ingress {{ type filter hook ingress device {device} priority 0; {what} drop; }}; }}"
@@ -222,7 +207,5 @@ fn with_anycast_the_firewall_is_passed_by_and_a_host_that_passes_nothing_on_lose
         let checked = output(&node(0), &mut lab.quorate(0, &["check", "--json"])).unwrap();
         String::from_utf8_lossy(&checked.stdout).contains("sends no probes")
     });
-    lab.goes_on(&conversation);
-    assert_whole(conversation);
-    lab.assert_digests_equal();
+    lab.assert_survived(conversation);
 }

@@ -3,11 +3,12 @@
 
 use std::time::{Duration, Instant};
 
-use harness::lab::{Lab, Setup, StoreKind, TIMEOUT, rounds};
+use crate::recovery::wait_for_checkpoints;
+use harness::lab::{Lab, Setup, StoreKind, rounds};
 use harness::patroni::name;
 use quorate_demo::transactions::{Client, Transcript};
 
-use crate::checkpoints::{OFTEN, directory_client, ended_well, goes_on, wait_for_checkpoints};
+use crate::checkpoints::{OFTEN, directory_client, ended_well, goes_on};
 
 /// Transactions that must be acknowledged before and after each fault.
 const BETWEEN: usize = 20;
@@ -44,7 +45,7 @@ const FAULTS: [Fault; 3] = [
 fn every_primary_of_the_database_is_lost_in_a_row() {
     let setup = Setup {
         cluster_extra: OFTEN, // one is being stored when the primary is lost
-        ..Setup::debian_on(StoreKind::Quorum)
+        ..Setup::debian().with_store(StoreKind::Quorum)
     };
     let Some(mut lab) = Lab::start(&setup) else { return };
     let client = directory_client();
@@ -72,9 +73,7 @@ fn every_primary_of_the_database_is_lost_in_a_row() {
 fn comes_back_from_a_checkpoint(lab: &mut Lab) {
     wait_for_checkpoints(lab, 2);
     let victim = lab.follower(None);
-    lab.cluster.kill(victim);
-    lab.cluster.start_node(victim).unwrap();
-    lab.cluster.wait_ready(TIMEOUT).unwrap();
+    lab.restart(&[victim]);
     let log = lab.log(victim);
     assert!(log.contains("checkpoint loaded"), "{log}");
 }

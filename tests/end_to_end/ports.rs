@@ -55,7 +55,7 @@ fn a_further_mac_address_works_and_moves_with_the_speaker() {
     let Some(mut lab) = bridged(GuestKind::Shell) else {
         return;
     };
-    lab.cluster.wait_ready(TIMEOUT).unwrap();
+    lab.wait_ready();
     let mut shell = Terminal::open(&lab, lab.cluster.console_node(None).unwrap());
     shell.wait_for("quorate# ", 5 * TIMEOUT);
     // Without IPv6 it sends nothing unasked.

@@ -1,9 +1,9 @@
 //! A running guest gets processors, and keeps them busy while a node dies.
 
-use harness::lab::{GuestKind, Lab, Setup, StoreKind, TIMEOUT};
+use harness::lab::{GuestKind, Lab, Setup, TIMEOUT};
 use harness::terminal::Terminal;
 
-use crate::checkpoints::{OFTEN, wait_for_checkpoints};
+use crate::checkpoints::OFTEN;
 
 /// The numbers of seccomp filters of the threads with that name.
 fn filters(pid: u32, name: &str) -> Vec<String> {
@@ -25,7 +25,7 @@ fn linux_gets_processors_and_loses_a_node() {
         guest: GuestKind::Shell,
         guest_extra: "cpus_max = 3\nram_max_mb = 1024\n",
         cluster_extra: OFTEN,
-        ..Setup::on(StoreKind::Postgres)
+        ..Setup::default()
     };
     let Some(mut lab) = Lab::start(&setup) else { return };
     let mut console = Terminal::open(&lab, 0);
@@ -44,14 +44,13 @@ fn linux_gets_processors_and_loses_a_node() {
     assert!(lab.prints(0, &["status"]).contains("3 of at most 3"));
     console.type_in("for i in 1 2; do until [ -e /end ]; do quorate-bench sha256 2; done & done\n");
     console.wait("bench sha256 end");
-    lab.cluster.kill(2);
+    lab.cluster.kill_node(2);
     console.wait("bench sha256 end");
     console.type_in(": >/end; wait; echo on=$(cat /sys/devices/system/cpu/online)\n");
     console.wait("on=0-2");
     // Not before: the thread that stores them gets little time while the nodes keep all cores of this host busy.
-    wait_for_checkpoints(&lab, 2);
-    lab.cluster.start_node(2).unwrap();
-    lab.cluster.wait_ready(TIMEOUT).unwrap();
+    lab.wait_for_checkpoints(2);
+    lab.bring_up(&[2]);
     assert_eq!(
         lab.prints(2, &["guest", "set", "--cpus", "1"]),
         "the guest has 1 vCPU\n"
@@ -67,7 +66,7 @@ fn a_pc_gets_processors_and_memory_and_gives_them_back() {
         guest: GuestKind::PcShell,
         guest_extra: "cpus_max = 3\nram_max_mb = '64G'\n",
         cluster_extra: OFTEN,
-        ..Setup::on(StoreKind::Postgres)
+        ..Setup::default()
     };
     let Some(mut lab) = Lab::start(&setup) else { return };
     let mut console = Terminal::open(&lab, 0);
@@ -85,10 +84,10 @@ fn a_pc_gets_processors_and_memory_and_gives_them_back() {
         ],
     );
     assert_eq!(said, "the guest has 1280 MiB\nthe guest has 3 vCPUs\n");
-    lab.cluster.kill(2);
+    lab.cluster.kill_node(2);
     console.type_in(sizes);
     console.wait("on=0-2 gb=1");
-    wait_for_checkpoints(&lab, 2);
+    lab.wait_for_checkpoints(2);
     lab.cluster.start_node(2).unwrap();
     lab.cluster.wait_ready(3 * TIMEOUT).unwrap();
     let said = lab.prints(2, &["guest", "set", "--cpus", "1", "--ram", "512M", "--wait", "120"]);

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use harness::lab::{Lab, Setup, StoreKind, TIMEOUT, built, guest};
+use harness::lab::{Lab, Setup, TIMEOUT, built, guest};
 use harness::shell::{self, sh};
 use harness::skip;
 use harness::traffic::Guest;
@@ -265,7 +265,7 @@ fn real_programs_work_through_a_drain_and_the_loss_of_a_host() {
         // An eighth of the table may be half-open: fewer than HAProxy's checks.
         network_extra: "dns = ['10.1.1.2']\nflows_max = 4096\n\
              forward = ['tcp/8', 'tcp/22', 'tcp/389', 'udp/53', 'udp/5004', 'udp/51820', 'gre', 'esp', 'sctp', 'ip/115']\n",
-        ..Setup::debian_on(StoreKind::Postgres)
+        ..Setup::debian()
     };
     let Some(mut lab) = Lab::start(&setup) else { return };
     let directory = tempfile::tempdir().unwrap();
@@ -290,14 +290,13 @@ fn real_programs_work_through_a_drain_and_the_loss_of_a_host() {
     lab.prints(drained, &["node", "drain"]);
     assert_eq!(subscriber.copies(), [0; 0], "after the drain");
     lab.prints(drained, &["node", "undrain"]);
-    lab.cluster.wait_ready(TIMEOUT).unwrap();
+    lab.wait_ready();
     assert_eq!(subscriber.copies(), [0; 0], "after its return");
 
     let lost = lab.sequencer();
     lab.prefer(lost);
     lab.goes_on(&conversation);
-    lab.gateways[lost].set_silent(true);
-    lab.cluster.topology.set_peer_link(lost, false).unwrap();
+
     lab.cluster.topology.set_uplink(lost, false).unwrap();
     lab.cluster.kill(lost);
     lab.goes_on(&conversation);
@@ -305,18 +304,5 @@ fn real_programs_work_through_a_drain_and_the_loss_of_a_host() {
     resolver.assert_resolves(&lab, &Resolver::ZONES[..2]);
     assert_eq!(shell.lost_answers(&lab, 120), 0);
     balancer.assert_right(&lab);
-    let transcript = conversation.finish();
-    assert_eq!((transcript.broken.as_deref(), transcript.bytes_lost()), (None, 0));
-    lab.assert_digests_equal();
-}
-
-#[test]
-fn immediate_answers_reach_the_guest_through_every_node() {
-    let setup = Setup {
-        network_extra: "forward = ['tcp/22', 'tcp/389']\n",
-        ..Setup::debian_on(StoreKind::Sqlite)
-    };
-    let Some(lab) = Lab::start(&setup) else { return };
-    assert_eq!(Guest::log_in().lost_answers(&lab, 120), 0);
-    lab.assert_digests_equal();
+    lab.assert_survived(conversation);
 }

@@ -9,7 +9,8 @@ use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
 use etherparse::{SlicedPacket, TransportSlice};
-use harness::lab::{GuestKind, Lab, Setup, StoreKind, TIMEOUT, built};
+use harness::echo::assert_whole;
+use harness::lab::{GuestKind, Lab, Setup, TIMEOUT, built};
 use harness::shell::sh;
 use harness::terminal::Terminal;
 use quorate_demo::client::{Conversation, Pace, connect};
@@ -52,7 +53,7 @@ fn pc() -> Setup {
     Setup {
         guest: GuestKind::Custom,
         guest_extra: guest.leak(),
-        ..Setup::on(StoreKind::Postgres)
+        ..Setup::default()
     }
 }
 
@@ -147,16 +148,14 @@ fn a_router_keeps_its_pppoe_session_and_its_clients_connections() {
         .map(|(bytes, pace)| Conversation::start(echo, bytes, pace).unwrap());
     conversations.iter().for_each(|conversation| lab.goes_on(conversation));
 
-    lab.cluster.wait_ready(TIMEOUT).unwrap();
-    let (lost, at) = (lab.speaker(), Instant::now());
+    lab.wait_ready();
+    let lost = lab.speaker();
     sh(&format!("bridge -n client link set dev t{lost} state 0")); // its port on the modem's switch
     lab.power_off(lost);
     lab.speaker();
     conversations.iter().for_each(|conversation| lab.goes_on(conversation));
     for conversation in conversations {
-        let transcript = conversation.finish();
-        eprintln!("longest gap {:.0?}", transcript.longest_gap(Some(at)));
-        assert_eq!((transcript.broken.as_deref(), transcript.bytes_lost()), (None, 0));
+        assert_whole(conversation);
     }
     let one_session = "cat /tmp/log; [ $(grep -c 'remote IP address' /tmp/log) = 1 ]";
     run(&mut provider.terminal, one_session);
@@ -242,7 +241,7 @@ fn a_sip_call_goes_on_with_its_rtp_stream() {
     let datagrams = Datagrams::start();
     let mut caller = Peer::start(directory.path(), "baresip -f . -e '/dial sip:echo@192.168.1.60'");
     caller.terminal.wait("Call established");
-    lab.cluster.wait_ready(TIMEOUT).unwrap();
+    lab.wait_ready();
     let mut stream = vec![datagrams.hear_the_tone(&lab).pop().unwrap()];
 
     lab.power_off(lab.speaker());
@@ -304,7 +303,7 @@ fn a_session_with_a_serial_device_loses_no_byte() {
         lab.wait("the device to hear more", || heard().lines().count() > before + 200);
     };
     goes_on(&lab);
-    lab.cluster.wait_ready(TIMEOUT).unwrap();
+    lab.wait_ready();
     lab.power_off(lab.speaker());
     lab.speaker();
     goes_on(&lab);
@@ -326,15 +325,12 @@ fn the_watchdog_resets_a_guest_that_hangs_and_none_whose_log_pauses() {
     shell.type_in(&format!("boot=first; sleep 2; {STATUS}"));
     shell.wait("\nactive 5 0");
 
-    lab.gateways.iter().for_each(|gateway| gateway.set_cut(true));
-    std::thread::sleep(OUTAGE);
-    lab.gateways.iter().for_each(|gateway| gateway.set_cut(false));
-    lab.cluster.wait_ready(TIMEOUT).unwrap();
+    lab.without_store(|| std::thread::sleep(OUTAGE));
+    lab.wait_ready();
     let lost = lab.sequencer();
-    lab.gateways[lost].set_silent(true);
-    lab.cluster.topology.set_peer_link(lost, false).unwrap();
+
     lab.cluster.kill(lost);
-    lab.cluster.wait_ready(TIMEOUT).unwrap();
+    lab.wait_ready();
     let mut shell = Terminal::open(&lab, lab.sequencer());
     shell.type_in("sleep 10; echo still the $boot boot\n");
     shell.wait("still the first boot");

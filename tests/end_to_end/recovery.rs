@@ -5,7 +5,7 @@ use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
-use harness::lab::{GuestKind, Lab, Setup, StoreKind, TIMEOUT, built};
+use harness::lab::{GuestKind, Lab, Setup, StoreKind, built};
 use harness::shell;
 use harness::traffic::Guest;
 use quorate_demo::client::Conversation;
@@ -13,7 +13,7 @@ use quorate_demo::postgres::find_programs;
 use quorate_demo::topology::{EXTERNAL, output, spawn};
 use quorate_protocol::replica::Readiness;
 
-use crate::checkpoints::{OFTEN, directory_client, ended_well, goes_on, wait_for_checkpoints};
+use crate::checkpoints::{OFTEN, directory_client, ended_well, goes_on};
 use crate::drain::{METRICS, page};
 
 const DESTROY: &str = "DROP SCHEMA public CASCADE; CREATE SCHEMA public";
@@ -57,14 +57,11 @@ fn furthest(lab: &Lab) -> usize {
 fn recover(lab: &Lab) {
     let said = lab.prints(furthest(lab), &["db", "recover"]);
     assert!(said.contains("nothing is lost"), "{said}");
-    lab.cluster.wait_ready(TIMEOUT).unwrap();
+    lab.wait_ready();
 }
 
 fn lost_nothing(lab: &Lab, conversation: Conversation) {
-    lab.goes_on(&conversation);
-    let transcript = conversation.finish();
-    assert_eq!((transcript.broken.as_deref(), transcript.bytes_lost()), (None, 0));
-    lab.assert_digests_equal();
+    lab.assert_survived(conversation);
     lab.prints(lab.cluster.running()[0], &["log", "verify"]);
 }
 
@@ -170,8 +167,7 @@ fn the_database_is_lost_then_replaced_by_a_dump() {
         "{said}"
     );
     lab.wait_answering();
-    lab.cluster.start_node(2).unwrap();
-    lab.cluster.wait_ready(TIMEOUT).unwrap();
+    lab.bring_up(&[2]);
     lab.assert_digests_equal();
 }
 
@@ -287,7 +283,7 @@ fn hosts_are_lost_with_and_without_the_database() {
     [0, 1]
         .into_iter()
         .for_each(|index| lab.cluster.start_node(index).unwrap());
-    lab.cluster.wait_ready(TIMEOUT).unwrap();
+    lab.wait_ready();
     (0..3).for_each(|index| has_copy(&lab, index));
 
     // Somebody tidies up under a running node.
@@ -295,7 +291,7 @@ fn hosts_are_lost_with_and_without_the_database() {
     fs::rename(copy_of(&lab, 2), &gone).unwrap();
     fs::remove_dir_all(gone).unwrap();
     lab.wait("a new copy", || copy_of(&lab, 2).join("checkpoint").exists());
-    lab.cluster.wait_ready(TIMEOUT).unwrap();
+    lab.wait_ready();
 
     // The file goes under running nodes.
     let root = lab.cluster.node_directory(0).join("..").canonicalize().unwrap();
@@ -318,8 +314,7 @@ fn hosts_are_lost_with_and_without_the_database() {
     files(&lab, 1, ".blocks")
         .iter()
         .for_each(|file| fs::write(file, "").unwrap());
-    start_all(&mut lab);
-    lab.cluster.wait_ready(TIMEOUT).unwrap();
+    lab.bring_up(&[0, 1, 2]);
     lab.goes_on(&conversation);
 
     // A host and the database at once; the machine moves to another one.
@@ -381,17 +376,9 @@ fn the_last_node_leaves_a_checkpoint_of_the_end_of_the_log() {
     let conversation = lab.converse();
     let stop = |lab: &mut Lab, nodes: &[usize]| {
         nodes.iter().for_each(|index| lab.cluster.terminate(*index));
-        for index in nodes {
-            let begun = std::time::Instant::now();
-            let status = loop {
-                match lab.cluster.ended(*index) {
-                    Some(status) => break status,
-                    None => assert!(begun.elapsed() < TIMEOUT),
-                }
-                std::thread::sleep(std::time::Duration::from_millis(10));
-            };
-            assert!(status.success());
-        }
+        nodes
+            .iter()
+            .for_each(|index| assert_eq!(lab.wait_for_end(*index), Some(0)));
     };
     // One vote of three confirms nothing.
     for (turns, state) in [(&[&[0, 1, 2][..]][..], 2), (&[&[0], &[1], &[2]], 1)] {
@@ -412,8 +399,7 @@ fn the_last_node_leaves_a_checkpoint_of_the_end_of_the_log() {
             last.len() < 50 && last.iter().all(|entry| entry["grant_ticks"] == 0),
             "{last:#?}"
         );
-        start_all(&mut lab);
-        lab.cluster.wait_ready(TIMEOUT).unwrap();
+        lab.bring_up(&[0, 1, 2]);
     }
     lost_nothing(&lab, conversation);
 }
@@ -426,7 +412,7 @@ fn damage_in_a_copy_of_the_disks_is_mended_while_the_guest_runs() {
     let (client, shell) = (directory_client(), Guest::log_in());
     let sum = "sync; echo 3 >/proc/sys/vm/drop_caches; md5sum file";
     let before = shell.run(&format!("yes 'this very line.' | head -c 400000 >file; {sum}"));
-    wait_for_checkpoints(&lab, 3);
+    lab.wait_for_checkpoints(3);
     let victim = lab.follower(None);
     lab.cluster.kill(victim);
     let file = files(&lab, victim, ".blocks").remove(0);
@@ -437,8 +423,7 @@ fn damage_in_a_copy_of_the_disks_is_mended_while_the_guest_runs() {
     let is_of_file = |(_, block): &(u64, &[u8])| block.chunks(16).all(|line| line == b"this very line.\n");
     let damage = |(number, _)| to.write_all_at(b"damage", number * 4096).unwrap();
     assert!((0..).zip(bytes.chunks(4096)).filter(is_of_file).map(damage).count() >= 90);
-    lab.cluster.start_node(victim).unwrap();
-    lab.cluster.wait_ready(TIMEOUT).unwrap();
+    lab.bring_up(&[victim]);
     assert_eq!(shell.run(sum), before);
     goes_on(&lab, &client, 20);
     let log = lab.log(victim);
@@ -497,4 +482,13 @@ fn pgbench_keeps_its_connections_and_transactions_when_the_database_is_destroyed
         "-XAtc|SELECT (SELECT sum(abalance) FROM pgbench_accounts) = (SELECT sum(delta) FROM pgbench_history)";
     assert_eq!(printed("psql", balanced), "t");
     lab.assert_digests_equal();
+}
+
+/// The log names a checkpoint before the database marks it as agreed.
+pub fn wait_for_checkpoints(lab: &Lab, more: u64) {
+    let newest = || lab.sql("SELECT coalesce(max(pos), 0) FROM checkpoint WHERE state = 2");
+    for _ in 0..more {
+        let before = newest();
+        lab.wait("another agreed checkpoint", || newest() != before);
+    }
 }

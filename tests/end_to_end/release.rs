@@ -4,14 +4,13 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
 
+use crate::checkpoints::goes_on;
 use harness::lab::busy::BusyGuest;
 use harness::lab::guests::{built_with, directory_client, in_default_guest};
-use harness::lab::{GuestKind, LATEST_RELEASE, Lab, Setup, TIMEOUT, python};
-use quorate_demo::client::{Conversation, Pace};
+use harness::lab::{GuestKind, LATEST_RELEASE, Lab, Setup, python};
 
-use crate::debian::{ended_well, goes_on};
+use crate::debian::ended_well;
 
 const LATEST: &str = "0.5.0";
 const NEW: &str = env!("CARGO_PKG_VERSION");
@@ -44,7 +43,7 @@ fn install(versions: &Path, version: &str, program: &Path) {
 fn all_run(lab: &Lab, version: &str) {
     let runs = |index| (lab.cluster.status(index)).is_some_and(|it| it.version.starts_with(&format!("{version}+")));
     lab.wait(version, || (0..3).all(runs));
-    lab.cluster.wait_ready(TIMEOUT).unwrap();
+    lab.wait_ready();
 }
 
 fn upgrade(lab: &Lab, version: &str) {
@@ -83,7 +82,7 @@ fn three_hosts_of_the_latest_release_are_upgraded_and_rolled_back_under_a_connec
     let Some((mut lab, versions)) = start_release(setup) else {
         return;
     };
-    let conversation = Conversation::start(lab.guest(7), 256, Pace::Every(Duration::from_millis(20))).unwrap();
+    let conversation = lab.converse();
     upgrade_and_restart_hosts(&mut lab, |lab| lab.goes_on(&conversation));
     upgrade(&lab, LATEST);
     lab.goes_on(&conversation);
@@ -92,7 +91,7 @@ fn three_hosts_of_the_latest_release_are_upgraded_and_rolled_back_under_a_connec
     fs::remove_dir_all(versions.path().join(LATEST)).unwrap();
     lab.power_off(2);
     lab.power_on(2);
-    lab.cluster.wait_ready(TIMEOUT).unwrap();
+    lab.wait_ready();
     assert!(lab.cluster.status(2).unwrap().version.starts_with(NEW));
     lab.wait("the release to read its measurements", || {
         let status: serde_json::Value = serde_json::from_str(&lab.prints(0, &["status", "--json"])).unwrap();
@@ -100,9 +99,7 @@ fn three_hosts_of_the_latest_release_are_upgraded_and_rolled_back_under_a_connec
     });
     lab.goes_on(&conversation);
     (0..3).for_each(|host| assert!(!lab.log(host).contains("protocol error"), "{}", lab.log(host)));
-    let transcript = conversation.finish();
-    assert_eq!((transcript.broken.as_deref(), transcript.bytes_lost()), (None, 0));
-    lab.assert_digests_equal();
+    lab.assert_survived(conversation);
 }
 
 #[test]
@@ -119,7 +116,7 @@ fn the_default_installation_of_the_latest_release_is_upgraded_and_rolled_back_un
     lab.wait_for_checkpoint();
     lab.power_off(1);
     lab.power_on(1);
-    lab.cluster.wait_ready(TIMEOUT).unwrap();
+    lab.wait_ready();
     lab.assert_digests_equal();
     let (acknowledged, found) = ended_well(&client.finish());
     assert_eq!(found, Some(acknowledged), "every acknowledged write is there");
@@ -143,7 +140,7 @@ fn a_busy_guest_of_the_latest_release_is_upgraded_and_rolled_back() {
         lab.prints(0, &["snapshot", "create", snapshot]);
         in_default_guest("sleep 4");
         lab.prints(0, &["upgrade", version, "--wait", "300"]);
-        lab.cluster.wait_ready(TIMEOUT).unwrap();
+        lab.wait_ready();
         assert!(lab.cluster.status(0).unwrap().version.starts_with(version));
     }
     assert!(!lab.log(0).contains("different state at the cutover"));

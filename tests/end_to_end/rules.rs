@@ -4,7 +4,7 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream, UdpSocket};
 use std::time::Duration;
 
-use harness::lab::{Lab, Setup, StoreKind, TIMEOUT};
+use harness::lab::{Lab, Setup, TIMEOUT};
 use harness::shell::sh;
 use quorate_demo::client::{connect, get};
 use quorate_demo::topology::switch::{CLIENT, CLIENT_NIC, FLOATING};
@@ -116,7 +116,7 @@ fn assert_datagram_refused(lab: &Lab) {
 fn rules_map_restrict_and_refuse_and_change_while_the_guest_runs() {
     let setup = Setup {
         network_extra: RULES,
-        ..Setup::floating(StoreKind::Sqlite)
+        ..Setup::floating()
     };
     let Some(lab) = Lab::start(&setup) else { return };
     sh(&format!("ip -n client addr add {TRUSTED}/24 dev {CLIENT_NIC}"));
@@ -171,7 +171,7 @@ fn handshakes_that_end_with_a_reset_do_not_switch_syn_cookies_on() {
     const CLOSED: u16 = 8;
     let setup = Setup {
         network_extra: "flows_max = 4096\n",
-        ..Setup::on(StoreKind::BuiltIn)
+        ..Setup::default()
     };
     let Some(lab) = Lab::start(&setup) else { return };
     for _ in 0..HANDSHAKES {

@@ -6,14 +6,15 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use harness::by_seed;
 use harness::certificates::Certificates;
-use harness::lab::{GuestKind, Lab, Setup, StoreKind, TIMEOUT};
+use harness::lab::{GuestKind, Lab, Setup, TIMEOUT};
 use harness::terminal::Terminal;
 use harness::viewer::Viewer;
 use quorate_demo::topology::{self, node};
 use quorate_node::screen::socket_path;
 
-use crate::checkpoints::{OFTEN, wait_for_checkpoints};
+use crate::checkpoints::OFTEN;
 
 const PASSWORD: &str = "a long password";
 const WIDTH: usize = 648;
@@ -99,11 +100,7 @@ impl Desktop {
 
     /// Starts a viewer, which must show the painting. Then somebody types a command there, with an arrow key, and the guest runs it.
     fn uses(&self, lab: &Lab, console: &mut Terminal, viewer: &str, error: u8) {
-        let wait = |shown| {
-            lab.cluster
-                .wait_for(viewer, TIMEOUT, || self.shows_painting(error) == shown)
-                .unwrap()
-        };
+        let wait = |shown| lab.wait(viewer, || self.shows_painting(error) == shown);
         let running = Running::start(&mut self.command(viewer));
         wait(true);
         let run = |line, last: &str| {
@@ -156,7 +153,7 @@ fn people_use_screens_at_all_nodes_and_one_node_dies() {
         guest_extra: "screen = { width = 648, height = 410, seats = 2 }\n",
         cluster_extra: OFTEN,
         node_extra: format!("[vnc]\nlisten = \"127.0.0.1:5900\"\n{files}").leak(),
-        ..Setup::on(StoreKind::Postgres)
+        ..Setup::default()
     };
     let Some((mut lab, mut console)) = start(setup) else {
         return;
@@ -191,28 +188,28 @@ fn people_use_screens_at_all_nodes_and_one_node_dies() {
     console.wait("49");
     bob.key(0xffe3, true);
     console.wait("0001 001d 0001 0000");
-    wait_for_checkpoints(&lab, 1);
+    lab.wait_for_checkpoint();
     lab.cluster.kill(2);
     console.wait("0001 001d 0000 0000");
     alice.type_in("printf '\\033c%40s' X\n");
-    lab.cluster.start_node(2).unwrap();
-    lab.cluster.wait_ready(TIMEOUT).unwrap();
+    lab.bring_up(&[2]);
     sit_down(&lab, 2, 0).wait_until(|bob| bob.has_letter(39) && !bob.has_letter(0));
     lab.assert_digests_equal();
 }
 
-fn only_an_operator_types(guest: GuestKind) {
+#[test]
+fn only_an_operator_types_at_a_screen() {
     let folder = tempfile::tempdir().unwrap();
     let (key, socket) = (folder.path().join("key"), folder.path().join("vnc.sock"));
     let mut make_key = Command::new(env!("CARGO_BIN_EXE_quorate"));
     let listed = make_key.args(["key", "operator"]).arg(&key).output().unwrap().stdout;
     let setup = Setup {
-        guest,
+        guest: by_seed([GuestKind::PcShell, GuestKind::Shell]),
         guest_extra: "screen = { device = \"virtio-gpu\", width = 648, height = 410, seats = 2 }\n",
         cluster_extra: String::from_utf8(listed).unwrap().leak(),
         node_extra: "[limits]\npending_max = 16\n",
         nodes: 2,
-        ..Setup::on(StoreKind::Sqlite)
+        ..Setup::default()
     };
     let Some((lab, mut console)) = start(setup) else { return };
     let mut unauthenticated = sit_down(&lab, 1, 0);
@@ -229,29 +226,15 @@ fn only_an_operator_types(guest: GuestKind) {
     let mut operator = Viewer::connect(&socket);
     paint(&mut operator);
     Desktop::start(folder.path()).uses(&lab, &mut console, "xtigervncviewer -MenuKey= ./vnc.sock", 0);
-    // While the database takes nothing, more keys come than the node has room for.
-    let database = rusqlite::Connection::open(lab.cluster.node_directory(0).with_file_name("log.sqlite")).unwrap();
-    database
-        .execute_batch("BEGIN IMMEDIATE; UPDATE lease SET term = term")
-        .unwrap();
-    lab.wait("the node to have no room", || {
-        operator.type_in(" ");
-        lab.cluster.status(1).is_some_and(|it| it.pending_inputs >= 8) // viewers get half of `pending_max`
+    // While the store takes nothing, more keys come than the node has room for.
+    lab.without_store(|| {
+        lab.wait("the node to have no room", || {
+            operator.type_in(" ");
+            lab.cluster.status(1).is_some_and(|it| it.pending_inputs >= 8) // viewers get half of `pending_max`
+        });
+        operator.type_in("printf '\\033c%40s' X\n");
     });
-    operator.type_in("printf '\\033c%40s' X\n");
-    drop(database);
     unauthenticated.wait_until(|screen| screen.has_letter(39) && !screen.has_letter(0));
     assert!(!console.shows("intruder"));
     lab.assert_digests_equal();
-}
-
-#[test]
-fn only_an_operator_types_at_a_screen() {
-    only_an_operator_types(GuestKind::Shell);
-}
-
-#[test]
-#[ignore = "builds and boots a PC: make test-all"]
-fn only_an_operator_types_at_the_screen_of_a_pc() {
-    only_an_operator_types(GuestKind::PcShell);
 }

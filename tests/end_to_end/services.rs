@@ -1,12 +1,12 @@
 //! Stock clients talk to the guest's services, on every store.
 
-use harness::lab::{Lab, Setup, StoreKind, guest};
+use harness::lab::{Lab, Setup, guest};
 
 use harness::bulk;
 
 #[test]
 fn stock_clients_get_each_service() {
-    let Some(lab) = Lab::start(&Setup::on(StoreKind::BuiltIn)) else {
+    let Some(lab) = Lab::start(&Setup::default()) else {
         return;
     };
     let address = guest(0).ip().to_string();

@@ -6,6 +6,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::process::Stdio;
 
+use harness::echo::assert_whole;
 use harness::lab::{GuestKind, Lab, Setup, StoreKind, TIMEOUT, guest};
 use harness::shell::sh;
 use harness::terminal::Terminal;
@@ -13,7 +14,7 @@ use quorate_demo::client::get;
 use quorate_demo::topology::{node, output, peer_address};
 use quorate_guest::settings::{create_key_file, read_node_key, read_operator_key};
 
-use crate::checkpoints::{OFTEN, wait_for_checkpoints};
+use crate::checkpoints::OFTEN;
 
 /// A file with the settings in force, changed. It is beside the nodes' directories.
 fn changed(lab: &Lab, change: impl FnOnce(String) -> String) -> String {
@@ -32,13 +33,8 @@ fn beside(lab: &Lab, name: &str) -> String {
     file.to_str().unwrap().to_owned()
 }
 
-fn start(lab: &mut Lab, index: usize) {
-    lab.cluster.start_node(index).unwrap();
-    lab.cluster.wait_ready(TIMEOUT).unwrap();
-}
-
 fn lose(lab: &mut Lab, index: usize) {
-    lab.cluster.kill(index);
+    lab.cluster.kill_node(index);
     let other = lab.cluster.running()[0];
     lab.wait("its loss", || lab.prints(other, &["status"]).contains("lost"));
 }
@@ -46,7 +42,7 @@ fn lose(lab: &mut Lab, index: usize) {
 fn often() -> Setup {
     Setup {
         cluster_extra: OFTEN,
-        ..Setup::on(StoreKind::Postgres)
+        ..Setup::default()
     }
 }
 
@@ -77,7 +73,7 @@ fn of_two_changes_at_once_none_waits_in_vain() {
 /// `quorate web enable` makes a token from that time.
 #[test]
 fn the_status_has_the_machines_time_from_the_first_moment_after_a_cutover() {
-    let Some(lab) = Lab::start(&Setup::on(StoreKind::Sqlite)) else {
+    let Some(lab) = Lab::start(&Setup::default()) else {
         return;
     };
     let wanted = changed(&lab, |text| text.replace("[\"all\"]", "[\"tcp/7\"]"));
@@ -127,7 +123,7 @@ fn one_host_changes_the_settings_of_all() {
     let done = output(&node(1), edit.env("VISUAL", "sed -i s,\\\"all\\\",\\\"tcp/7\\\",")).unwrap();
     let said = String::from_utf8_lossy(&done.stdout);
     assert!(done.status.success() && said.contains("node2: away"), "{done:?}");
-    start(&mut lab, 2);
+    lab.bring_up(&[2]);
     lab.prefer(2);
     assert!(get(guest(80), "/status.json").is_err());
     assert_eq!(lab.prints(2, &["config", "show"]), lab.prints(0, &["config", "show"]));
@@ -151,11 +147,10 @@ fn one_host_changes_the_settings_of_all() {
     lab.prints(0, &["config", "apply", &open, "--key", &key]);
     lab.wait_answering();
     lab.goes_on(&conversation);
-    let transcript = conversation.finish();
-    assert_eq!((transcript.broken.as_deref(), transcript.bytes_lost()), (None, 0));
+    assert_whole(conversation);
 
     let before = lab.prints(0, &["config", "show"]);
-    (0..3).for_each(|index| _ = lab.cluster.kill(index));
+    (0..3).for_each(|index| _ = lab.cluster.kill_node(index));
     (0..3).for_each(|index| lab.cluster.start_node(index).unwrap());
     lab.wait_answering();
     assert_eq!(lab.prints(1, &["config", "show"]), before);
@@ -179,12 +174,12 @@ fn set_up_anew(lab: &mut Lab, index: usize, add: impl FnOnce(&Lab, &str)) {
     )
     .unwrap();
     fs::write(directory.join("node.toml"), own).unwrap();
-    start(lab, index);
+    lab.bring_up(&[index]);
 }
 
 #[test]
-fn nodes_are_removed_added_and_replaced_under_a_connection() {
-    let Some(mut lab) = Lab::start(&often()) else {
+fn nodes_beside_a_database_are_removed_added_and_replaced_under_a_connection() {
+    let Some(mut lab) = Lab::start(&often().with_store(StoreKind::Postgres)) else {
         return;
     };
     let conversation = lab.converse();
@@ -193,19 +188,13 @@ fn nodes_are_removed_added_and_replaced_under_a_connection() {
     for _ in 0..2 {
         lab.prints(1, &["node", "remove", "node2"]);
     }
-    let mut ended = None;
-    let begun = std::time::Instant::now();
-    while ended.is_none() && begun.elapsed() < TIMEOUT {
-        lab.goes_on(&conversation);
-        ended = lab.cluster.ended(2);
-    }
-    assert!(ended.unwrap().success(), "{}", lab.log(2));
+    assert_eq!(lab.wait_for_end(2), Some(0), "{}", lab.log(2));
     assert_eq!(lab.cluster.status(0).unwrap().nodes.len(), 2);
     lab.fails(2, &["run"], 0, "was removed");
     for command in ["status", "digest"] {
         lab.fails(2, &[command], 75, "`quorate leave");
     }
-    wait_for_checkpoints(&lab, 2);
+    lab.wait_for_checkpoints(2);
 
     let address = format!("node2={}", peer_address(2));
     set_up_anew(&mut lab, 2, |lab, key| {
@@ -219,13 +208,11 @@ fn nodes_are_removed_added_and_replaced_under_a_connection() {
         lab.prints(2, &["node", "replace", "node1", "--node-key", key]);
     });
     // Two nodes of three, and neither was there at the beginning.
-    lab.cluster.kill(0);
+    lab.cluster.kill_node(0);
     lab.goes_on(&conversation);
-    wait_for_checkpoints(&lab, 2);
-    start(&mut lab, 0);
-    let transcript = conversation.finish();
-    assert_eq!((transcript.broken.as_deref(), transcript.bytes_lost()), (None, 0));
-    lab.assert_digests_equal();
+    lab.wait_for_checkpoints(2);
+    lab.bring_up(&[0]);
+    lab.assert_survived(conversation);
     lab.prints(1, &["log", "verify"]);
 }
 
@@ -281,10 +268,10 @@ fn a_running_pc_gets_other_cds_also_on_a_node_that_was_away() {
     boots(&lab, 1, "@1");
     lose(&mut lab, 2);
     run(&lab, 1, &["guest", "cdrom", &talking_cd(&lab, b'2')]);
-    start(&mut lab, 2);
+    lab.bring_up(&[2]);
     boots(&lab, 2, "@2");
     run(&lab, 2, &["guest", "cdrom", "--eject"]);
-    (0..3).for_each(|index| _ = lab.cluster.kill(index));
+    (0..3).for_each(|index| _ = lab.cluster.kill_node(index));
     (0..3).for_each(|index| lab.cluster.start_node(index).unwrap());
     assert!(run(&lab, 0, &["guest", "cdrom", "--eject"]).contains("has no CD"));
     lab.assert_digests_equal();
@@ -326,14 +313,14 @@ fn a_guest_that_is_off_gets_other_hardware_and_keeps_its_disk() {
         let text = text.replace("ram_mb = 512", "ram_mb = 640");
         text.replace("quorate.shell", "quorate.shell word=other")
     });
-    lab.cluster.wait_ready(TIMEOUT).unwrap();
+    lab.wait_ready();
     lab.fails(0, &["config", "apply", &larger], 75, "guest.ram_mb");
     stop(&lab);
     lose(&mut lab, 2);
     run(&lab, 0, &["config", "apply", &larger]);
     run(&lab, 1, &["guest", "cdrom", &cd]);
     fs::remove_file(&cd).unwrap();
-    start(&mut lab, 2);
+    lab.bring_up(&[2]);
     let mut shell = boot(&lab);
     shell.type_in("echo $word $(( $(grep MemTotal /proc/meminfo | tr -dc 0-9) / 550000 )) $(head -qn 1 /dev/vd?)\r");
     shell.wait("other 1 on the disk on the CD");
@@ -356,7 +343,7 @@ fn a_guest_that_is_off_gets_other_hardware_and_keeps_its_disk() {
     });
     lab.fails(0, &["config", "apply", &without_disk], 64, "--discard-disks");
     run(&lab, 0, &["config", "apply", &without_disk, "--discard-disks"]);
-    (0..3).for_each(|index| _ = lab.cluster.kill(index));
+    (0..3).for_each(|index| _ = lab.cluster.kill_node(index));
     fs::remove_dir_all(lab.cluster.node_directory(2).join("test.copy")).unwrap();
     (0..3).for_each(|index| lab.cluster.start_node(index).unwrap());
     lab.wait_answering();

@@ -101,7 +101,7 @@ fn a_store_that_hangs_is_named_and_times_are_real_afterwards() {
     }) else {
         return;
     };
-    (0..2).for_each(|_| lab.wait_for_checkpoint());
+    lab.wait_for_checkpoints(2);
     lab.cluster.kill(2);
     let server = lab.postgres().pid();
     sh(&format!("kill -STOP {server}; pkill -STOP -P {server}"));

@@ -3,7 +3,8 @@
 use std::process::Command;
 use std::time::Duration;
 
-use harness::lab::gray::{small, start_wrapped};
+use harness::by_seed;
+use harness::lab::gray::start_wrapped;
 use harness::lab::{GuestKind, Lab, Setup, TIMEOUT};
 use harness::terminal::Terminal;
 use quorate_demo::client::{Conversation, Pace};
@@ -41,7 +42,13 @@ fn start(model: &str, guest: GuestKind, condition: &str) -> Option<(Lab, TempDir
             exec qemu-x86_64-static -cpu {model} -E LD_PRELOAD=$node/calls.so {program} "$@"
         fi"#
     );
-    start_wrapped(Setup { guest, ..small() }, &emulate)
+    start_wrapped(
+        Setup {
+            guest,
+            ..Setup::floating()
+        },
+        &emulate,
+    )
 }
 
 /// The emulated host begins the store, and the quorum then needs it.
@@ -49,7 +56,7 @@ fn start(model: &str, guest: GuestKind, condition: &str) -> Option<(Lab, TempDir
 #[ignore = "make test-all"]
 fn each_small_processor_carries_a_failover() {
     // Snowridge has the cores of a Celeron N5105, and Haswell has AVX2 without ADX.
-    for model in [V2, V2_WITH_AES, "Snowridge", "Haswell"] {
+    for model in [V2, by_seed([V2_WITH_AES, "Snowridge", "Haswell"])] {
         let fail_over = move || {
             let Some((mut lab, _files)) = start(model, GuestKind::Freertos, "true") else {
                 return;
@@ -60,9 +67,7 @@ fn each_small_processor_carries_a_failover() {
             lab.power_off(1);
             lab.goes_on(&conversation);
             lab.wait_for_checkpoint();
-            let transcript = conversation.finish();
-            assert_eq!((transcript.broken.as_deref(), transcript.bytes_lost()), (None, 0));
-            lab.assert_digests_equal();
+            lab.assert_survived(conversation);
         };
         std::thread::spawn(fail_over).join().expect(model); // each cluster has the namespaces of its thread
     }
@@ -82,7 +87,7 @@ fn a_host_without_aes_and_avx_computes_the_same_pc() {
     std::fs::write(lab.cluster.node_directory(0).join("booted"), "").unwrap();
     lab.power_on(0);
     lab.cluster.wait_members().unwrap();
-    lab.cluster.wait_ready(TIMEOUT).unwrap();
+    lab.wait_ready();
     assert!(lab.log(0).contains("the host CPUs differ"));
     lab.power_off(2);
     let mut shell = Terminal::open(&lab, 0);

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use harness::lab::{Lab, Setup, StoreKind, debian};
+use harness::lab::{Lab, Setup, debian};
 use quorate_demo::ssh;
 use quorate_node::admin::Client;
 
@@ -29,7 +29,7 @@ fn reverts(lab: &Lab, node: usize, word: &str) {
 fn restart_all(lab: &mut Lab) {
     lab.wait_for_checkpoint();
     for index in 0..3 {
-        lab.cluster.kill(index);
+        lab.cluster.kill_node(index);
     }
     let config = quorate_guest::settings::Config::at_start(&lab.cluster.node_directory(2).join("node.toml")).unwrap();
     std::fs::remove_dir_all(Path::new(&config.state_dir).join("test.copy")).unwrap();
@@ -40,7 +40,7 @@ fn restart_all(lab: &mut Lab) {
 
 #[test]
 fn debian_goes_back_and_forth_between_its_snapshots() {
-    let Some(mut lab) = Lab::start(&Setup::debian_on(StoreKind::Sqlite)) else {
+    let Some(mut lab) = Lab::start(&Setup::debian()) else {
         return;
     };
     for (node, word) in ["first", "second"].into_iter().enumerate() {

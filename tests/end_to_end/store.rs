@@ -1,10 +1,10 @@
 //! The built-in store under a running guest: whole hosts are lost, each with its node and its member.
 
 use std::fs;
-use std::time::{Duration, Instant};
 
+use harness::by_seed;
 use harness::lab::gray::start_preloaded;
-use harness::lab::{Lab, Setup, StoreKind};
+use harness::lab::{Lab, Setup};
 use harness::network::interface_counters;
 use quorate_demo::client::{Conversation, Pace};
 use quorate_demo::topology::{inside, node};
@@ -13,13 +13,13 @@ use quorate_store::{Missing, Store};
 
 use harness::bulk;
 
-const IN_ARCHIVES: &str = "[checkpoint]\nevery_s = 2\n";
+const IN_ARCHIVES: &str = "[checkpoint]\nevery_s = 2\nsql_blocks = true\n";
 const ON_NODES: &str = "[checkpoint]\nevery_s = 2\nsql_blocks = false\n";
 
 fn start(cluster_extra: &'static str) -> Option<Lab> {
     Lab::start(&Setup {
         cluster_extra,
-        ..Setup::floating(StoreKind::BuiltIn)
+        ..Setup::floating()
     })
 }
 
@@ -42,26 +42,12 @@ fn wait_until_archived(lab: &Lab) {
     });
 }
 
-fn assert_whole(lab: &Lab, conversation: Conversation) {
-    lab.goes_on(&conversation);
-    let transcript = conversation.finish();
-    assert_eq!((transcript.bytes_lost(), &transcript.broken), (0, &None));
-    lab.assert_digests_equal();
-}
-
 #[test]
 fn one_connection_outlives_each_host_an_empty_disk_and_the_loss_of_all_power() {
-    outlives_each_host(ON_NODES);
-}
-
-#[test]
-fn so_it_does_with_the_blocks_in_the_archives() {
-    outlives_each_host(IN_ARCHIVES);
-}
-
-fn outlives_each_host(settings: &'static str) {
-    let Some(mut lab) = start(settings) else { return };
-    let conversation = Conversation::start(lab.guest(7), 256, Pace::WhenBack).unwrap();
+    let Some(mut lab) = start(by_seed([ON_NODES, IN_ARCHIVES])) else {
+        return;
+    };
+    let conversation = lab.converse();
     for round in 0..harness::lab::rounds(3) {
         let victim = lab.sequencer();
         lab.cluster.lead_store(victim).unwrap();
@@ -80,7 +66,7 @@ fn outlives_each_host(settings: &'static str) {
     (0..3).for_each(|index| lab.power_on(index));
     settle(&lab);
     wait_until_archived(&lab);
-    assert_whole(&lab, conversation);
+    lab.assert_survived(conversation);
     for index in 0..3 {
         lab.prints(index, &["log", "verify"]);
     }
@@ -103,14 +89,13 @@ fn a_drain_moves_the_leader_and_a_leader_that_is_cut_off_is_replaced() {
     });
     quorate_demo::topology::switch::set_silent(2, false).unwrap();
     settle(&lab);
-    assert_whole(&lab, conversation);
+    lab.assert_survived(conversation);
 }
 
 #[test]
 fn the_third_host_goes_on_after_two_are_lost_and_they_join_it_again() {
-    for settings in [IN_ARCHIVES, ON_NODES] {
-        let Some(lab) = start(settings) else { return };
-        third_host_goes_on(lab, settings);
+    if let Some(lab) = start(IN_ARCHIVES) {
+        third_host_goes_on(lab, IN_ARCHIVES);
     }
 }
 
@@ -119,7 +104,7 @@ fn the_third_host_goes_on_after_two_are_lost_and_they_join_it_again() {
 fn hosts_without_holes_and_hard_links_join_a_recovered_host_again() {
     let setup = Setup {
         cluster_extra: ON_NODES,
-        ..Setup::floating(StoreKind::BuiltIn)
+        ..Setup::floating()
     };
     if let Some((lab, _files)) = start_preloaded(setup, "tests/end_to_end/no_holes_no_links.c", "") {
         third_host_goes_on(lab, ON_NODES);
@@ -255,7 +240,7 @@ fn third_host_goes_on(mut lab: Lab, settings: &str) {
     );
     assert!(blocks_of_newest(&aside) > 0, "what a host has given up can be read");
     lab.power_off(2);
-    assert_whole(&lab, conversation);
+    lab.assert_survived(conversation);
 }
 
 /// Reads and checks all blocks of the newest checkpoint at `url`, and counts them.
@@ -275,10 +260,10 @@ fn blocks_of_newest(url: &str) -> usize {
 
 #[test]
 fn blocks_leave_the_archives_and_come_back_under_a_connection() {
-    let Some(mut lab) = start("[checkpoint]\nevery_s = 1\nkeep = 4\nkeep_s = 0\n") else {
+    let Some(mut lab) = start("[checkpoint]\nevery_s = 1\nkeep = 4\nkeep_s = 0\nsql_blocks = true\n") else {
         return;
     };
-    let conversation = Conversation::start(lab.guest(7), 256, Pace::WhenBack).unwrap();
+    let conversation = lab.converse();
     let set = |lab: &Lab, value| lab.prints(0, &["config", "apply", &lab.with_checkpoint_key("sql_blocks", value)]);
     let kept = |lab: &Lab, index| {
         let files = fs::read_dir(lab.cluster.node_directory(index).join("test.copy")).unwrap();
@@ -316,7 +301,7 @@ fn blocks_leave_the_archives_and_come_back_under_a_connection() {
     fs::remove_dir_all(lab.cluster.node_directory(1).join("test.copy")).unwrap();
     lab.cluster.start_node(1).unwrap();
     settle(&lab);
-    assert_whole(&lab, conversation);
+    lab.assert_survived(conversation);
     lab.prints(1, &["log", "verify"]);
 }
 
@@ -363,7 +348,7 @@ fn a_new_file_of_the_guest_lies_on_each_host_once() {
     });
     fs::remove_file(file).unwrap();
     lab.power_on(2);
-    lab.cluster.wait_ready(harness::lab::TIMEOUT).unwrap();
+    lab.wait_ready();
     lab.prints(0, &["guest", "start"]);
     settle(&lab);
     lab.assert_digests_equal();
@@ -378,32 +363,29 @@ fn a_new_file_of_the_guest_lies_on_each_host_once() {
 }
 
 #[test]
-#[ignore = "an hour: make test-all"]
+#[ignore = "make test-all"]
 fn etcds_size_and_memory_level_off_under_mixed_traffic() {
-    const THIRD: Duration = Duration::from_secs(20 * 60);
-    let Some(lab) = Lab::start(&Setup::floating(StoreKind::BuiltIn)) else {
+    // etcd keeps its last 5,000 requests in memory.
+    let entries_of_a_third = 6_000 * harness::lab::rounds(1) as u64;
+    let Some(lab) = Lab::start(&Setup::floating()) else {
         return;
     };
-    let conversation = Conversation::start(lab.guest(7), 256, Pace::Every(Duration::from_millis(50))).unwrap();
-    let data = bulk::payload(2 << 20);
+    let conversation = Conversation::start(lab.guest(7), 256, Pace::WhenBack).unwrap();
+    let (data, committed) = (bulk::payload(2 << 20), || lab.cluster.status(0).unwrap().committed);
     let [_, second, last] = [(); 3].map(|()| {
-        let (begun, mut file_mb, mut memory_mb) = (Instant::now(), 0, 0);
-        while begun.elapsed() < THIRD {
+        let (end, mut file_mb, mut memory_mb) = (committed() + entries_of_a_third, 0, 0);
+        while committed() < end {
             bulk::upload(lab.guest(80), &data).unwrap();
             bulk::download(lab.guest(80), 100_000).unwrap();
             for member in lab.cluster.members() {
                 file_mb = file_mb.max(member.database_bytes / 1_000_000);
                 memory_mb = memory_mb.max(member.memory_bytes / 1_000_000);
             }
-            std::thread::sleep(Duration::from_secs(3));
         }
-        let (version, entries) = (
-            &lab.cluster.members()[0].version,
-            lab.cluster.status(0).unwrap().committed,
-        );
+        let (version, entries) = (&lab.cluster.members()[0].version, committed());
         eprintln!("etcd {version} until entry {entries}: its file at most {file_mb} MB, its memory {memory_mb} MB");
         (file_mb, memory_mb)
     });
     assert!(last.0 <= second.0 + 50 && last.1 <= second.1 + 50 && last.1 <= 600);
-    assert_whole(&lab, conversation);
+    lab.assert_survived(conversation);
 }

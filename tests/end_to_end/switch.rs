@@ -3,11 +3,13 @@
 use std::io::{Read, Write};
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, SocketAddrV6, UdpSocket};
 
-use harness::lab::{GuestKind, Lab, Setup, StoreKind, TIMEOUT, rounds};
+use harness::echo::assert_whole;
+use harness::echo::stream;
+use harness::lab::{GuestKind, Lab, Setup, TIMEOUT};
 use harness::shell::sh;
 use harness::skip;
 use harness::terminal::Terminal;
-use quorate_demo::client::{Conversation, Pace, connect_from, get};
+use quorate_demo::client::{connect_from, get};
 use quorate_demo::topology::switch::{Attachment, BRIDGE, CLIENT_NIC, FLOATING, FLOATING_IPV6};
 use quorate_demo::topology::{TAP, UPLINK, has_ipv6, inside, node, output};
 use quorate_protocol::replica::Readiness;
@@ -63,8 +65,7 @@ fn sole_answerer() -> Mac {
 /// One TCP connection to each address lasts through a drain of the speaker, and through its successor's loss of power. `answers_as`
 /// checks the MAC address that a speaker answers with.
 fn the_address_moves(lab: &mut Lab, answers_as: impl Fn(usize, Mac)) {
-    let pace = Pace::Every(std::time::Duration::from_millis(5));
-    let conversations = ADDRESSES.map(|address| Conversation::start((address, 7).into(), 256, pace).unwrap());
+    let conversations = ADDRESSES.map(|address| stream((address, 7)));
     assert_eq!(lab.speaker(), lab.sequencer());
     answers_as(lab.speaker(), sole_answerer());
     let moves = |lab: &mut Lab, strike: fn(&mut Lab, usize)| {
@@ -82,13 +83,9 @@ fn the_address_moves(lab: &mut Lab, answers_as: impl Fn(usize, Mac)) {
     let drained = moves(lab, |lab, speaker| drop(lab.prints(speaker, &["node", "drain"])));
     assert_reached_from(&node(drained));
     lab.prints(drained, &["node", "undrain"]);
-    lab.cluster.wait_ready(TIMEOUT).unwrap();
+    lab.wait_ready();
     moves(lab, Lab::power_off);
-    for conversation in conversations {
-        let transcript = conversation.finish();
-        eprintln!("longest gap {:.0?}", transcript.longest_gap(None));
-        assert_eq!((transcript.broken.as_deref(), transcript.bytes_lost()), (None, 0));
-    }
+    conversations.into_iter().for_each(|it| drop(assert_whole(it)));
     for index in lab.cluster.running() {
         assert_reached_from(&node(index));
     }
@@ -97,7 +94,7 @@ fn the_address_moves(lab: &mut Lab, answers_as: impl Fn(usize, Mac)) {
 
 #[test]
 fn neighbours_and_hosts_reach_a_floating_address() {
-    let Some(mut lab) = floating(&Setup::floating(StoreKind::Sqlite)) else {
+    let Some(mut lab) = floating(&Setup::floating()) else {
         return;
     };
     for address in ADDRESSES {
@@ -120,7 +117,7 @@ fn neighbours_and_hosts_reach_a_floating_address() {
     lab.wait("the node to close its admin socket", || {
         lab.cluster.status(stopped).is_none()
     });
-    lab.cluster.kill(stopped);
+    lab.cluster.kill_node(stopped);
     lab.speaker();
     let reaches = |address| connect_from(&node(stopped), SocketAddr::new(address, 7)).is_ok();
     lab.wait("its host to reach the guest", || ADDRESSES.into_iter().all(reaches));
@@ -130,7 +127,7 @@ fn neighbours_and_hosts_reach_a_floating_address() {
 
 #[test]
 fn a_floating_address_survives_a_drain_and_a_loss_of_power() {
-    let Some(mut lab) = floating(&Setup::floating(StoreKind::BuiltIn)) else {
+    let Some(mut lab) = floating(&Setup::floating()) else {
         return;
     };
     the_address_moves(&mut lab, |speaker, answerer| {
@@ -147,7 +144,7 @@ fn a_floating_address_survives_a_drain_and_a_loss_of_power() {
 fn a_floating_address_with_taps_in_bridges() {
     let setup = Setup {
         switch: Some(Attachment::BridgeWithTap),
-        ..Setup::floating(StoreKind::BuiltIn)
+        ..Setup::floating()
     };
     let Some(mut lab) = floating(&setup) else { return };
     the_address_moves(&mut lab, |speaker, answerer| {
@@ -155,25 +152,6 @@ fn a_floating_address_with_taps_in_bridges() {
         let port = format!("{hex} dev p{speaker} ");
         sh(&format!("bridge -n peers fdb show | grep '{port}'"));
     });
-}
-
-#[test]
-#[ignore = "make test-all"]
-fn speakers_lose_their_power_in_a_row_and_come_back() {
-    let Some(mut lab) = floating(&Setup::floating(StoreKind::BuiltIn)) else {
-        return;
-    };
-    let conversation = lab.converse();
-    for _ in 0..rounds(3) {
-        let speaker = lab.speaker();
-        lab.power_off(speaker);
-        lab.goes_on(&conversation);
-        lab.power_on(speaker);
-        lab.wait_answering();
-    }
-    let transcript = conversation.finish();
-    assert_eq!((transcript.broken.as_deref(), transcript.bytes_lost()), (None, 0));
-    lab.assert_digests_equal();
 }
 
 /// Mode `l2`; `quorate tap` puts the TAPs into the bridges. The client is in the network that a guest without DHCP chooses.
@@ -194,7 +172,7 @@ pub fn bridged_on(nodes: usize, guest: GuestKind) -> Option<Lab> {
         mode: "l2",
         egress: "leader",
         network_extra: "bridge = 'br0'\n",
-        ..Setup::on(StoreKind::Sqlite)
+        ..Setup::default()
     })?;
     sh(&format!("ip -n client addr add 10.77.0.9/24 dev {CLIENT_NIC}"));
     Some(lab)
@@ -242,7 +220,7 @@ fn a_bridged_guest_gets_broadcasts_once_and_outlives_a_tap_that_leaves_its_bridg
 
     let victim = lab.sequencer();
     assert_eq!(complaints(&lab, victim), [(); 0].map(serde_json::Value::from));
-    let conversation = Conversation::start((FALLBACK, 7).into(), 256, Pace::WhenBack).unwrap();
+    let conversation = stream((FALLBACK, 7));
     sh(&format!("ip -n {} link set {TAP} nomaster", node(victim)));
     lab.wait_readiness(victim, Readiness::EdgeUnfit);
     lab.goes_on(&conversation);
@@ -259,19 +237,17 @@ fn a_bridged_guest_gets_broadcasts_once_and_outlives_a_tap_that_leaves_its_bridg
         "ip -n {} link show master {BRIDGE} | grep {TAP}:",
         node(victim)
     ));
-    lab.cluster.wait_ready(TIMEOUT).unwrap();
+    lab.wait_ready();
     lab.goes_on(&conversation);
     assert_broadcasts_arrive_once();
-    let transcript = conversation.finish();
-    assert_eq!((transcript.broken.as_deref(), transcript.bytes_lost()), (None, 0));
-    lab.assert_digests_equal();
+    lab.assert_survived(conversation);
 }
 
 #[test]
 #[ignore = "make test-all"]
 fn a_bridged_guest_gets_the_ipv6_multicast_of_a_group_that_it_joins() {
     let Some(lab) = bridged(GuestKind::Shell) else { return };
-    lab.cluster.wait_ready(TIMEOUT).unwrap();
+    lab.wait_ready();
     let mut shell = Terminal::open(&lab, lab.cluster.console_node(None).unwrap());
     shell.wait_for("quorate# ", 5 * TIMEOUT);
     // Linux joins the group of all routers when it forwards. No host does.

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use harness::lab::guests::built_with;
-use harness::lab::{GuestKind, Lab, Setup, StoreKind, TIMEOUT};
+use harness::lab::{GuestKind, Lab, Setup, TIMEOUT};
 use harness::viewer::Viewer;
 use quorate_node::screen::socket_path;
 
@@ -22,7 +22,7 @@ pub fn setup(name: &str, ram_mb: u64) -> Setup {
     Setup {
         guest: GuestKind::Custom,
         guest_extra: guest.leak(),
-        ..Setup::on(StoreKind::BuiltIn)
+        ..Setup::default()
     }
 }
 

@@ -19,11 +19,17 @@ use quorate_protocol::log::Finding;
 const EVERY_SECOND: &str = "[checkpoint]\nevery_s = 1\n";
 const NEVER: &str = "[checkpoint]\nevery_s = 0\n";
 
-fn start(store: StoreKind, cluster_extra: &'static str) -> Option<Lab> {
+fn start(cluster_extra: &'static str) -> Option<Lab> {
+    start_as(Setup {
+        cluster_extra,
+        ..Setup::default()
+    })
+}
+
+fn start_as(setup: Setup) -> Option<Lab> {
     let lab = Lab::start(&Setup {
         version: Some("1.0"),
-        cluster_extra,
-        ..Setup::on(store)
+        ..setup
     })?;
     lab.install("2.0");
     Some(lab)
@@ -45,10 +51,8 @@ fn all_run(lab: &Lab, version: &str, named: &str, process: Process) {
         })
     };
     let all = || lab.cluster.running().into_iter().all(runs);
-    lab.cluster
-        .wait_for(&format!("version {version}"), TIMEOUT, all)
-        .unwrap();
-    lab.cluster.wait_ready(TIMEOUT).unwrap();
+    lab.wait(&format!("version {version}"), all);
+    lab.wait_ready();
 }
 
 /// `quorate upgrade ...` at node 0 ends with `code`, and says `what`.
@@ -57,15 +61,11 @@ fn fails(lab: &Lab, arguments: &[&str], code: i32, what: &str) {
 }
 
 fn survived(lab: &Lab, conversation: Conversation) {
-    let transcript = conversation.finish();
-    let outcome = (transcript.broken.as_deref(), transcript.bytes_lost());
-    assert_eq!(outcome, (None, 0));
+    lab.assert_survived(conversation);
     assert!(
         (0..3).all(|index| !lab.log(index).contains("UDP is unavailable")),
         "each process got the port"
     );
-    eprintln!("longest gap: {:?}", transcript.longest_gap(None));
-    lab.assert_digests_equal();
 }
 
 /// Its first thread is a zombie before the others have ended, and only then can its parent get the exit code.
@@ -76,7 +76,7 @@ pub fn has_ended(pid: u32) -> bool {
 
 #[test]
 fn a_connection_lives_through_an_upgrade_and_a_rollback() {
-    let Some(mut lab) = start(StoreKind::Postgres, EVERY_SECOND) else {
+    let Some(mut lab) = start(EVERY_SECOND) else {
         return;
     };
     let conversation = lab.converse();
@@ -99,10 +99,8 @@ fn a_connection_lives_through_an_upgrade_and_a_rollback() {
 
     // Killed, a node takes all its processes along. The old program starts it, and becomes the new one.
     lab.wait_for_checkpoint();
-    lab.cluster.kill(2);
-    lab.cluster
-        .wait_for("its end", TIMEOUT, || has_ended(shadows[2]))
-        .unwrap();
+    lab.cluster.kill_node(2);
+    lab.wait("its end", || has_ended(shadows[2]));
     lab.cluster.start_node(2).unwrap();
     all_run(&lab, "2.0", "2.0", Process::Running);
     assert_eq!(Some(state(&lab, 2).pid), lab.cluster.pid(2));
@@ -114,23 +112,19 @@ fn a_connection_lives_through_an_upgrade_and_a_rollback() {
             .status(1)
             .is_some_and(|it| it.version.starts_with("1.0+") && it.service == Service::Drained)
     };
-    lab.cluster.wait_for("it to stay drained", TIMEOUT, is_drained).unwrap();
+    lab.wait("it to stay drained", is_drained);
     lab.prints(1, &["node", "undrain"]);
     all_run(&lab, "1.0", "1.0", Process::Running);
-    lab.cluster
-        .wait_for("the middle process to end", TIMEOUT, || has_ended(shadows[1]))
-        .unwrap();
+    lab.wait("the middle process to end", || has_ended(shadows[1]));
     survived(&lab, conversation);
     lab.prints(0, &["log", "verify"]);
 
     // The first process passes the signal on to the third, and ends as that does.
     let last = state(&lab, 1).pid;
     lab.cluster.terminate(1);
-    lab.cluster.wait_for("its end", TIMEOUT, || has_ended(last)).unwrap();
+    lab.wait("its end", || has_ended(last));
     let first = lab.cluster.pid(1).unwrap();
-    lab.cluster
-        .wait_for("the keeper's end", TIMEOUT, || has_ended(first))
-        .unwrap();
+    lab.wait("the keeper's end", || has_ended(first));
     assert_eq!(lab.cluster.ended(1).unwrap().code(), Some(0));
 }
 
@@ -153,7 +147,7 @@ fn handover_time(lab: &Lab, index: usize) -> Duration {
 #[test]
 fn a_cutover_withdraws_no_route() {
     const CUTOVERS: usize = 6;
-    let Some(lab) = start(StoreKind::Postgres, EVERY_SECOND) else {
+    let Some(lab) = start(EVERY_SECOND) else {
         return;
     };
     let conversation = lab.converse();
@@ -184,11 +178,11 @@ fn a_version_that_differs_or_a_node_that_was_away_takes_the_whole_state() {
     create_key_file(&file).unwrap();
     let (public, key) = (read_operator_key(&file).unwrap().public(), file.to_str().unwrap());
     let settings = format!("{NEVER}[[operator]]\nname = \"alice\"\nkey = \"{public}\"\n");
-    let Some(mut lab) = start(StoreKind::Sqlite, settings.leak()) else {
+    let Some(mut lab) = start(settings.leak()) else {
         return;
     };
     fails(&lab, &["--try", "2.0", "--key", "/nowhere"], 77, "only an operator");
-    lab.cluster.kill(2);
+    lab.cluster.kill_node(2);
     lab.wait_answering();
     let conversation = lab.converse();
     lab.prints(0, &["upgrade", "--try", "2.0", "--key", key]);
@@ -197,7 +191,7 @@ fn a_version_that_differs_or_a_node_that_was_away_takes_the_whole_state() {
         lab.prints(0, &["status"])
             .contains("node1: the first difference is in entries")
     };
-    lab.cluster.wait_for("the difference", TIMEOUT, differs).unwrap();
+    lab.wait("the difference", differs);
     fails(&lab, &["2.0", "--key", key], 75, "first difference");
     lab.prints(0, &["upgrade", "2.0", "--allow-divergence", "--key", key]);
     lab.cluster.start_node(2).unwrap();
@@ -209,7 +203,7 @@ fn a_version_that_differs_or_a_node_that_was_away_takes_the_whole_state() {
 
 #[test]
 fn a_version_that_fails_does_not_lose_the_machine() {
-    let Some(lab) = start(StoreKind::Sqlite, EVERY_SECOND) else {
+    let Some(lab) = start(EVERY_SECOND) else {
         return;
     };
     let conversation = lab.converse();
@@ -247,14 +241,7 @@ fn a_version_that_fails_does_not_lose_the_machine() {
 #[test]
 #[ignore = "make test-all"]
 fn nodes_in_different_cities_cut_over() {
-    let version = Some("1.0");
-    let Some(lab) = Lab::start(&Setup {
-        version,
-        ..Setup::apart(20)
-    }) else {
-        return;
-    };
-    lab.install("2.0");
+    let Some(lab) = start_as(Setup::apart(20)) else { return };
     let conversation = lab.converse();
     for version in ["2.0", "1.0"] {
         lab.upgrade(version);
@@ -267,7 +254,7 @@ fn nodes_in_different_cities_cut_over() {
 #[test]
 #[ignore = "make test-all"]
 fn successors_that_hang_and_die() {
-    let Some(lab) = start(StoreKind::Postgres, EVERY_SECOND) else {
+    let Some(lab) = start(EVERY_SECOND) else {
         return;
     };
     let conversation = lab.converse();
@@ -278,14 +265,12 @@ fn successors_that_hang_and_die() {
         (Signal::SIGKILL, "node1: failed"),
     ] {
         strike(lab.shadow(1), by);
-        lab.cluster
-            .wait_for(found, TIMEOUT, || lab.prints(0, &["status"]).contains(found))
-            .unwrap();
+        lab.wait(found, || lab.prints(0, &["status"]).contains(found));
         fails(&lab, &["2.0"], 75, found);
     }
     let shadow = lab.shadow(0);
     lab.prints(0, &["upgrade", "--cancel"]);
-    lab.cluster.wait_for("its end", TIMEOUT, || has_ended(shadow)).unwrap();
+    lab.wait("its end", || has_ended(shadow));
 
     lab.prints(0, &["upgrade", "--try", "2.0"]);
     let victim = lab.sequencer();
@@ -293,11 +278,11 @@ fn successors_that_hang_and_die() {
     std::thread::scope(|scope| {
         scope.spawn(|| lab.prints((victim + 1) % 3, &["upgrade", "2.0"]));
         let has_arrived = || state(&lab, victim).pid == shadow;
-        lab.cluster.wait_for("the handover", TIMEOUT, has_arrived).unwrap();
+        lab.wait("the handover", has_arrived);
         strike(shadow, Signal::SIGKILL);
     });
     let stands_in = || state(&lab, victim).process == Process::StandsIn;
-    lab.cluster.wait_for("the old program", TIMEOUT, stands_in).unwrap();
+    lab.wait("the old program", stands_in);
     lab.wait_answering();
     survived(&lab, conversation);
 }
@@ -306,7 +291,7 @@ fn successors_that_hang_and_die() {
 #[test]
 #[ignore = "make test-all"]
 fn checkpoints_go_on_after_all_nodes_took_the_whole_state() {
-    let Some(mut lab) = start(StoreKind::Postgres, EVERY_SECOND) else {
+    let Some(mut lab) = start(EVERY_SECOND) else {
         return;
     };
     let conversation = lab.converse();
@@ -314,12 +299,12 @@ fn checkpoints_go_on_after_all_nodes_took_the_whole_state() {
     lab.prints(0, &["upgrade", "--try", "2.0"]);
     (0..3).for_each(|index| flip_bits(lab.shadow(index)));
     let all_differ = || lab.prints(0, &["status"]).matches("first difference").count() == 3;
-    lab.cluster.wait_for("the differences", TIMEOUT, all_differ).unwrap();
+    lab.wait("the differences", all_differ);
     lab.prints(0, &["upgrade", "2.0", "--allow-divergence"]);
     all_run(&lab, "2.0", "2.0", Process::Running);
     lab.wait_for_checkpoint();
     for index in 0..3 {
-        lab.cluster.kill(index);
+        lab.cluster.kill_node(index);
     }
     (0..3).for_each(|index| lab.cluster.start_node(index).unwrap());
     all_run(&lab, "2.0", "2.0", Process::Running);
@@ -329,41 +314,35 @@ fn checkpoints_go_on_after_all_nodes_took_the_whole_state() {
 /// Node 2 is paused while another trial begins and ends, and then reads both at once.
 #[test]
 fn the_shadow_of_an_earlier_shadow_run_does_not_take_over() {
-    let Some(mut lab) = start(StoreKind::Sqlite, NEVER) else {
+    let Some(mut lab) = start(NEVER) else {
         return;
     };
     lab.install("3.0");
     lab.prints(0, &["upgrade", "--try", "2.0"]);
     flip_bits(lab.shadow(2));
     let differs = || lab.prints(0, &["status"]).contains("node2: the first difference");
-    lab.cluster.wait_for("the difference", TIMEOUT, differs).unwrap();
-    // A node that is stopped in the middle of a write would keep SQLite's lock from the others.
-    let database = rusqlite::Connection::open(lab.cluster.node_directory(0).with_file_name("log.sqlite")).unwrap();
-    database.execute_batch("BEGIN IMMEDIATE").unwrap();
+    lab.wait("the difference", differs);
     lab.cluster.pause(2);
-    drop(database);
     let is_unlisted = || {
         state(&lab, 0)
             .trial
             .is_some_and(|shadow_run| !shadow_run.nodes[2].is_ready)
     };
-    lab.cluster
-        .wait_for("node 2 to be unlisted", TIMEOUT, is_unlisted)
-        .unwrap();
+    lab.wait("node 2 to be unlisted", is_unlisted);
     lab.upgrade("3.0");
     lab.cluster.resume(2);
     let has_cut_over = || {
         let now = state(&lab, 2);
         now.process == Process::Running && now.version.is_some_and(|version| version.as_str() == "3.0")
     };
-    lab.cluster.wait_for("its switch", TIMEOUT, has_cut_over).unwrap();
+    lab.wait("its switch", has_cut_over);
     let runs = lab.cluster.status(2).unwrap().version;
     assert!(runs.starts_with("3.0+"), "the log names 3.0, and node 2 runs {runs}");
 }
 
 #[test]
 fn settings_that_change_during_the_shadow_run_end_it() {
-    let Some(lab) = start(StoreKind::Sqlite, EVERY_SECOND) else {
+    let Some(lab) = start(EVERY_SECOND) else {
         return;
     };
     lab.prints(0, &["upgrade", "--try", "2.0"]);
@@ -375,7 +354,7 @@ fn settings_that_change_during_the_shadow_run_end_it() {
             .trial
             .is_some_and(|shadow_run| shadow_run.nodes[0].finding == Some(Finding::Failed))
     };
-    lab.cluster.wait_for("the trial to fail", TIMEOUT, has_failed).unwrap();
+    lab.wait("the trial to fail", has_failed);
     assert!(lab.log(0).contains("the settings have changed"));
     lab.upgrade("2.0");
     all_run(&lab, "2.0", "2.0", Process::Running);
@@ -387,7 +366,11 @@ fn settings_that_change_during_the_shadow_run_end_it() {
 #[test]
 #[ignore = "waits for twenty seconds: make test-all"]
 fn an_outage_of_the_database_is_no_failure_of_the_new_version() {
-    let Some(mut lab) = start(StoreKind::Postgres, EVERY_SECOND) else {
+    let setup = Setup {
+        cluster_extra: EVERY_SECOND,
+        ..Setup::on(StoreKind::Postgres)
+    };
+    let Some(mut lab) = start_as(setup) else {
         return;
     };
     lab.prints(0, &["upgrade", "--try", "2.0"]);
@@ -398,12 +381,12 @@ fn an_outage_of_the_database_is_no_failure_of_the_new_version() {
         scope.spawn(|| lab.prints(0, &["upgrade", "2.0"]));
         // A node can be stopped meanwhile.
         let (pid, cuts_over) = (lab.cluster.pid(2).unwrap(), || lab.log(2).contains("cutting over"));
-        lab.cluster.wait_for("the switch", TIMEOUT, cuts_over).unwrap();
+        lab.wait("the switch", cuts_over);
         kill(Pid::from_raw(pid.cast_signed()), Signal::SIGTERM).unwrap();
-        lab.cluster.wait_for("its end", TIMEOUT, || has_ended(pid)).unwrap();
+        lab.wait("its end", || has_ended(pid));
         assert!(!outage.is_finished());
     });
     assert_eq!(lab.cluster.ended(2).unwrap().code(), Some(0));
-    lab.cluster.kill(2);
+    lab.cluster.kill_node(2);
     all_run(&lab, "2.0", "2.0", Process::Running);
 }

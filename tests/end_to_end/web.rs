@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use harness::certificates::Certificates;
 use harness::lab::gray::{portable_tls_on, start_wrapped};
-use harness::lab::{GuestKind, Lab, Setup, StoreKind, TIMEOUT};
+use harness::lab::{GuestKind, Lab, Setup, TIMEOUT};
 use harness::terminal::Terminal;
 use quorate_demo::topology::{PEERS, inside, node, output, peer_address};
 use quorate_guest::settings::{create_key_file, read_operator_key};
@@ -53,7 +53,7 @@ impl Secrets {
                 .status(0)
                 .is_some_and(|status| status.operators.is_empty() != has_operator)
         };
-        lab.cluster.wait_for("the operators", TIMEOUT, knows).unwrap();
+        lab.wait("the operators", knows);
         Some((lab, Browser::start(&[certificate])))
     }
 
@@ -120,7 +120,7 @@ fn shows_all_keys(page: &Page, prefix: &str) {
 #[test]
 fn two_people_type_while_nodes_hang_and_die() {
     let secrets = Secrets::new();
-    let Some((mut lab, browser)) = secrets.start(Setup::on(StoreKind::Postgres), false) else {
+    let Some((mut lab, browser)) = secrets.start(Setup::default(), false) else {
         return;
     };
     let pages = two_people(&secrets, &lab, &browser, [lab.follower(None), lab.sequencer()]);
@@ -133,7 +133,7 @@ fn two_people_type_while_nodes_hang_and_die() {
     let hung = type_through(&pages, |index| lab.cluster.pause(index));
     shows_all_keys(ann, "echo hung:");
     lab.cluster.resume(hung);
-    lab.cluster.wait_ready(TIMEOUT).unwrap();
+    lab.wait_ready();
 
     ann.type_in("\recho killed:");
     bob.shows("#serial", "echo killed:");
@@ -162,7 +162,7 @@ fn only_a_valid_token_opens_the_console() {
     let secrets = Secrets::new();
     let setup = Setup {
         nodes: 1,
-        ..Setup::on(StoreKind::Sqlite)
+        ..Setup::default()
     };
     let Some((lab, browser)) = secrets.start(setup, true) else {
         return;
@@ -283,7 +283,7 @@ fn a_token_has_a_right_for_each_control() {
     let secrets = Secrets::new();
     let setup = Setup {
         cluster_extra: crate::checkpoints::OFTEN,
-        ..Setup::on(StoreKind::BuiltIn)
+        ..Setup::default()
     };
     let Some((lab, browser)) = secrets.start(setup, true) else {
         return;
@@ -375,7 +375,7 @@ fn time_travel_is_careful(lab: &Lab) {
     assert!(ask([much, none], 0).unwrap().contains("of memory"));
     assert!(ask([none, much], 0).unwrap().contains("of disk space"));
     let is_stored = || lab.cluster.status(0).is_some_and(|status| status.checkpoint.is_some());
-    lab.cluster.wait_for("a checkpoint", TIMEOUT, is_stored).unwrap();
+    lab.wait("a checkpoint", is_stored);
     assert_eq!(ask([none, none], u64::MAX), None);
     // With another key in the settings, all that is in the database is a stranger's.
     let [key, settings] = ["node.key", "cluster.toml"].map(|name| lab.cluster.node_directory(0).join(name));
@@ -444,7 +444,7 @@ fn two_people_share_a_screen_and_look_back() {
     let setup = Setup {
         guest: GuestKind::Shell,
         guest_extra: "screen = { width = 640, height = 480 }\n",
-        ..Setup::on(StoreKind::Sqlite)
+        ..Setup::default()
     };
     let Some((mut lab, browser)) = secrets.start(setup, true) else {
         return;
@@ -548,7 +548,7 @@ fn the_screen_follows_the_mode_of_a_vga() {
 /// The browser talks to a node with the portable TLS, and others load their new keys with the usual one.
 #[test]
 fn one_command_turns_the_console_on() {
-    let Some((mut lab, _files)) = start_wrapped(Setup::on(StoreKind::Sqlite), &portable_tls_on(1)) else {
+    let Some((mut lab, _files)) = start_wrapped(Setup::default(), &portable_tls_on(1)) else {
         return;
     };
     lab.fails(0, &["web", "token"], 78, "quorate web enable");

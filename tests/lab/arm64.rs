@@ -91,13 +91,7 @@ fn a_witness_carries_the_failover_of_two_x86_nodes() {
     assert!(lab.on("c", "quorate status").contains("c is a witness of door"));
     // While a node is off, no entry is committed without the witness.
     for _ in 0..2 {
-        let mut off = HOSTS[0];
-        lab.survives(FLOATING[0], "powered off", |lab, host, _| {
-            lab.power_off(host);
-            off = host;
-        });
-        lab.power_on(off);
-        lab.settle();
+        lab.survives_power_cut(FLOATING[0]);
     }
 }
 

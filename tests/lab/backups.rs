@@ -139,7 +139,9 @@ fn restore_in_another_subnet(lab: &mut Lab, at_backup: u64) {
 
 #[test]
 fn a_backup_gets_another_address_in_another_subnet() {
-    let Some(mut lab) = Lab::start_bare() else { return };
+    let Some(mut lab) = Lab::start(Layout::Floating) else {
+        return;
+    };
     let [back_up] = steps("how-to/backups", "Back up");
     reboot_guest(&lab);
     // The guest's clock lags after a pause.
@@ -196,7 +198,7 @@ fn back_up_and_restore(mut lab: Lab, options: impl FnOnce(&Lab) -> String) {
 
 #[test]
 fn a_backup_runs_again_on_the_built_in_store() {
-    if let Some(lab) = Lab::start_bare() {
+    if let Some(lab) = Lab::start(Layout::Floating) {
         back_up_and_restore(lab, |_| String::new());
     }
 }
@@ -204,7 +206,7 @@ fn a_backup_runs_again_on_the_built_in_store() {
 #[test]
 #[ignore = "make test-all"]
 fn a_backup_runs_again_on_postgresql() {
-    let Some(lab) = Lab::start(Layout::Floating) else {
+    let Some(lab) = Lab::start_beside_database() else {
         return;
     };
     back_up_and_restore(lab, |lab| {

@@ -16,19 +16,15 @@ fn assert_checks_pass(lab: &Lab, host: &str, protection: &str) {
 
 #[test]
 fn init_and_join_are_all_and_any_host_may_fail() {
-    let Some(mut lab) = Lab::start_bare() else { return };
-    eprintln!("from the first dpkg -i to the first answer: {:?}", lab.installed_after);
+    let Some(mut lab) = Lab::start(Layout::Floating) else {
+        return;
+    };
+
     HOSTS
         .iter()
         .for_each(|host| assert_checks_pass(&lab, host, "any one host may fail"));
     assert_eq!(lab.on("b", "ps -o user= -C etcd").trim(), "quorate");
-    let mut off = HOSTS[0];
-    lab.survives(FLOATING[0], "powered off", |lab, host, _| {
-        lab.power_off(host);
-        off = host;
-    });
-    lab.power_on(off);
-    lab.settle();
+    lab.survives_power_cut(FLOATING[0]);
     lab.survives(FLOATING[0], "rebooted", |lab, host, _| lab.reboot(host));
     lab.settle();
     // The other nodes fetch the file inside their services' sandboxes.
@@ -115,12 +111,7 @@ fn two_nodes_and_a_witness_beside_debians_own_etcd() {
     assert!(lab.on("c", "quorate status").contains("c is a witness of door"));
     refuses(&lab, "c", "quorate config show", "this host is a witness of door");
     wait_for_both_nodes(&lab);
-    let mut off = HOSTS[0];
-    lab.survives(FLOATING[0], "powered off", |lab, host, _| {
-        lab.power_off(host);
-        off = host;
-    });
-    lab.power_on(off);
+    lab.survives_power_cut(FLOATING[0]);
     assert_checks_pass(&lab, "c", "any one host may fail");
     wait_for_both_nodes(&lab);
     lab.survives(FLOATING[0], "the witness is powered off", |lab, _, _| {
@@ -182,7 +173,7 @@ fn a_witness_reports_on_a_node_at_its_new_address() {
 #[test]
 #[ignore = "make test-all"]
 fn a_machine_moves_from_postgresql_to_the_built_in_store_and_back() {
-    let Some(mut lab) = Lab::start(Layout::Floating) else {
+    let Some(mut lab) = Lab::start_beside_database() else {
         return;
     };
     let settings = lab.on("a", "cat /etc/quorate/door/cluster.toml");

@@ -1,5 +1,6 @@
 //! Hosts get other roles, addresses and keys, with the commands of docs/how-to/nodes.md.
 
+use harness::by_seed;
 use harness::hosts::Lab;
 use harness::network::{FLOATING, HOSTS, Layout, number};
 use harness::shell::sh;
@@ -51,7 +52,10 @@ fn a_witness_is_removed_added_and_made_a_node() {
 }
 
 /// Host b has both addresses for a while, and the others lose theirs first.
-fn get_new_addresses(nodes: usize) {
+#[test]
+#[ignore = "make test-all"]
+fn hosts_get_new_addresses_in_turn_and_at_once() {
+    let nodes = by_seed([2, 3]);
     let Some(mut lab) = start(nodes) else { return };
     let ([readdress], [of_all, recover]) = (
         steps(PAGE, "Give a host a new address"),
@@ -114,18 +118,6 @@ fn get_new_addresses(nodes: usize) {
     lab.survives("198.51.100.50", "powered off", |lab, host, _| lab.power_off(host));
 }
 
-#[test]
-#[ignore = "make test-all"]
-fn three_nodes_get_new_addresses_in_turn_and_at_once() {
-    get_new_addresses(3);
-}
-
-#[test]
-#[ignore = "make test-all"]
-fn two_nodes_and_a_witness_get_new_addresses_in_turn_and_at_once() {
-    get_new_addresses(2);
-}
-
 /// Host b first gets the line of another change.
 fn change_keys(lab: &mut Lab) {
     let [generate, change, finish] = steps(PAGE, "Change the keys");
@@ -177,7 +169,7 @@ fn after_a_change_of_the_keys_the_former_ones_get_in_nowhere() {
 #[test]
 #[ignore = "make test-all"]
 fn the_key_of_a_cluster_beside_a_database_changes() {
-    let Some(mut lab) = Lab::start(Layout::Floating) else {
+    let Some(mut lab) = Lab::start_beside_database() else {
         return;
     };
     change_keys(&mut lab);

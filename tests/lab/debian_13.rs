@@ -35,13 +35,7 @@ fn the_readmes_installation_outlives_a_host() {
         .for_each(|host| paste(&lab, host, "quorate join", &said));
     lab.wait_answering(FLOATING[0]);
     lab.settle();
-    let mut off = HOSTS[0];
-    lab.survives(FLOATING[0], "powered off", |lab, host, _| {
-        lab.power_off(host);
-        off = host;
-    });
-    lab.power_on(off);
-    lab.settle();
+    lab.survives_power_cut(FLOATING[0]);
     lab.survives(FLOATING[0], "rebooted", |lab, host, _| lab.reboot(host));
     lab.settle();
     for host in HOSTS {

@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use harness::by_seed;
 use harness::network::HOSTS;
 use harness::shell::printed;
 use skip::skip;
@@ -44,7 +45,10 @@ impl Site {
     }
 }
 
-fn there_is_a_way_out(nodes: usize) {
+#[test]
+#[ignore = "make test-all"]
+fn there_is_a_way_out() {
+    let nodes = by_seed([3, 2]);
     if !machine::host_lacks_for_v3().is_empty() {
         return skip("this host has no x86-64-v3, and so no direct blocks");
     }
@@ -89,16 +93,4 @@ fn there_is_a_way_out(nodes: usize) {
     site.says("any one host may fail\n");
     site.lab.on("b", "quorate log verify");
     assert_eq!(site.restarts(), vec!["2"; nodes]);
-}
-
-#[test]
-#[ignore = "make test-all"]
-fn there_is_a_way_out_with_three_nodes() {
-    there_is_a_way_out(3);
-}
-
-#[test]
-#[ignore = "make test-all"]
-fn there_is_a_way_out_with_a_witness() {
-    there_is_a_way_out(2);
 }

@@ -1,12 +1,12 @@
 //! Hosts as people have them: with Debian's ufw, firewalld and NetworkManager, and with the rules that Docker makes.
 
-use std::time::Duration;
-
+use harness::echo::GOING_ON;
+use harness::echo::assert_whole;
+use harness::echo::stream;
 use harness::hosts::Lab;
-use harness::lab::lan::DROPS_FORWARDED;
-use harness::network::{ANYCAST, BRIDGED, FLOATING, HOSTS, Layout, OF_PROVIDER, number};
+use harness::network::{BRIDGED, FLOATING, HOSTS, Layout, number};
 use harness::shell::sh;
-use quorate_demo::client::{Conversation, Pace};
+use quorate_demo::client::Conversation;
 
 use crate::one_switch::assert_hosts_well;
 
@@ -31,29 +31,26 @@ fn wait_reached(lab: &Lab) {
     lab.settle();
 }
 
-/// One connection to each address carries data while each host in turn serves alone, twice round.
+/// One connection to each address carries data while each host in turn serves alone, and then the first again.
 fn assert_connections_go_round(lab: &Lab, addresses: &[&str]) {
     let start = |address: &&str| {
         lab.wait_answering(address);
-        let echo = std::net::SocketAddr::new(address.parse().unwrap(), 7);
-        Conversation::start(echo, 1024, Pace::Every(Duration::from_millis(5))).unwrap()
+        stream((address.parse::<std::net::IpAddr>().unwrap(), 7))
     };
     let conversations: Vec<Conversation> = addresses.iter().map(start).collect();
-    for host in HOSTS.into_iter().chain(HOSTS) {
+    for host in HOSTS.into_iter().chain([HOSTS[0]]) {
         wait_reached(lab);
         let others = || HOSTS.into_iter().filter(|other| *other != host);
         others().for_each(|other| drop(lab.on(other, "quorate node drain")));
         for conversation in &conversations {
             let heard = conversation.echoes();
-            lab.wait(&format!("{host} to serve"), |_| conversation.echoes() > heard + 300);
+            lab.wait(&format!("{host} to serve"), |_| {
+                conversation.echoes() > heard + 3 * GOING_ON
+            });
         }
         others().for_each(|other| drop(lab.on(other, "quorate node undrain")));
     }
-    for conversation in conversations {
-        let transcript = conversation.finish();
-        eprintln!("longest gap {:.0?}", transcript.longest_gap(None));
-        assert_eq!((transcript.bytes_lost(), transcript.broken), (0, None));
-    }
+    conversations.into_iter().for_each(|it| drop(assert_whole(it)));
     wait_reached(lab);
 }
 
@@ -104,16 +101,4 @@ fn a_bridged_guest_goes_round_hosts_with_stp_and_br_netfilter() {
     lab.install();
     assert_connections_go_round(&lab, &[BRIDGED]);
     assert_hosts_well(&lab, &[]);
-}
-
-#[test]
-#[ignore = "make test-all"]
-fn anycast_goes_round_hosts_that_forward_nothing() {
-    let Some(lab) = Lab::start(Layout::Anycast) else { return };
-    for host in HOSTS {
-        // The service restores the rule.
-        let rule = format!("from {}", OF_PROVIDER[1]);
-        lab.on(host, &format!("nft '{DROPS_FORWARDED}' && ip rule del {rule}"));
-    }
-    assert_connections_go_round(&lab, &[ANYCAST, OF_PROVIDER[0], OF_PROVIDER[1], crate::IPV6]);
 }

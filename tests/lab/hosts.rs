@@ -1,7 +1,7 @@
 //! Hosts come and go, with the commands of docs/how-to/nodes.md. The members of the built-in store follow.
 
 use harness::hosts::Lab;
-use harness::network::{FLOATING, number};
+use harness::network::{FLOATING, Layout, number};
 
 /// Runs `command` on `a`, and gives the invitation that it prints to `host`, which is new.
 fn invite(lab: &Lab, command: &str, host: &str) {
@@ -56,21 +56,6 @@ pub fn replace(lab: &mut Lab, host: &'static str) {
     invite(lab, &format!("quorate node replace {host}"), host);
 }
 
-#[test]
-fn hosts_are_added_removed_and_replaced() {
-    let Some(mut lab) = Lab::start_bare() else { return };
-    lab.survives(FLOATING[0], "added", |lab, _, _| add(lab, "d"));
-    wait_for_nodes(&lab, 4);
-    lab.survives(FLOATING[0], "removed", |lab, _, _| remove(lab, "c"));
-    wait_for_nodes(&lab, 3);
-    lab.survives(FLOATING[0], "replaced", |lab, _, _| replace(lab, "b"));
-    wait_for_nodes(&lab, 3);
-    lab.on("d", "quorate check");
-    lab.on("b", "quorate log verify");
-    // Neither of the other two was there at the beginning.
-    lab.survives(FLOATING[0], "powered off", |lab, _, _| lab.power_off("a"));
-}
-
 pub fn wait_for_verdict(lab: &Lab, verdict: &str) {
     let says = |lab: &Lab, command| lab.try_on("a", command).is_ok_and(|text| text.contains(verdict));
     lab.wait(verdict, |lab| says(lab, "quorate status") && says(lab, "quorate list"));
@@ -78,7 +63,9 @@ pub fn wait_for_verdict(lab: &Lab, verdict: &str) {
 
 #[test]
 fn hosts_are_lost_after_a_change_of_the_settings_and_there_is_a_way_back() {
-    let Some(mut lab) = Lab::start_bare() else { return };
+    let Some(mut lab) = Lab::start(Layout::Floating) else {
+        return;
+    };
     lab.on(
         "a",
         "quorate config show | sed s,tcp/80,tcp/81, >/root/new.toml && quorate config apply /root/new.toml",

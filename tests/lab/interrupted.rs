@@ -7,13 +7,14 @@
 use std::cell::Cell;
 
 use harness::hosts::Lab;
-use harness::network::{FLOATING, HOSTS, Layout, number};
+use harness::network::{FLOATING, HOSTS, number};
+use harness::seed;
 use harness::shell::sh;
 
 use crate::changes::{start, wait_until_protected};
 use crate::hosts::join;
 use crate::manual::invitation;
-use crate::outages::{answer, seed};
+use crate::outages::answer;
 use crate::returning::loses_its_state;
 
 /// Most commands have so many steps.
@@ -241,7 +242,7 @@ fn recovering() {
 #[test]
 #[ignore = "make test-all"]
 fn moving_between_stores() {
-    let Some(mut lab) = Lab::start(Layout::Floating) else {
+    let Some(mut lab) = Lab::start_beside_database() else {
         return;
     };
     let database = lab.on("a", "sed -n 's/^store = //p' /etc/quorate/door/cluster.toml");

@@ -13,7 +13,6 @@ mod damage;
 mod debian_13;
 mod engine;
 mod events;
-mod every_fault;
 mod firewalls;
 mod greedy;
 mod hosts;
@@ -40,7 +39,9 @@ use std::process::Command;
 
 use harness::certificates::Certificates;
 use harness::hosts::Lab;
+use harness::lab::lan::DROPS_FORWARDED;
 use harness::network::Layout;
+use harness::network::{ANYCAST, HOSTS, OF_PROVIDER};
 use harness::shell::sh;
 
 /// What the guest makes of its station address (RFC 4291 appendix A).
@@ -74,7 +75,7 @@ fn what_happens_to_hosts() {
     let Some(mut lab) = Lab::start(Layout::Anycast) else {
         return;
     };
-    eprintln!("installed after {:?}", lab.installed_after);
+
     let warnings = |lab: &Lab| {
         lab.on("a", "journalctl -u quorate@door")
             .matches("no peer link")
@@ -89,6 +90,13 @@ fn what_happens_to_hosts() {
 
     assert_eq!(warnings(&lab), before, "a check was taken for a peer");
     check_explains_a_failed_service(&mut lab);
+    for host in HOSTS {
+        // The service restores the rule.
+        lab.on(
+            host,
+            &format!("nft '{DROPS_FORWARDED}' && ip rule del from {}", OF_PROVIDER[1]),
+        );
+    }
 
     let tasks = "/proc/$(systemctl show -P MainPID quorate@door)/task/* /proc/$(pgrep -x quorate-guest)/task/*";
     let filters = format!("for task in {tasks}; do echo $(cat $task/comm; grep Seccomp_filters $task/status); done");
@@ -117,42 +125,36 @@ fn what_happens_to_hosts() {
     let found = lab.on("c", "journalctl -u quorate@door -o cat QUORATE_MACHINE=door");
     assert_eq!(found.trim(), "started");
 
-    lab.survives(harness::network::ANYCAST, "drained", |lab, host, _| {
+    lab.survives(ANYCAST, "drained", |lab, host, _| {
         drop(lab.on(host, "quorate node drain --for 3s"))
     });
     lab.settle();
-    lab.survives(harness::network::ANYCAST, "stopped", |lab, host, _| {
+    lab.survives(ANYCAST, "stopped", |lab, host, _| {
         drop(lab.on(host, "systemctl stop quorate@door"))
     });
     start_all(&lab);
-    lab.survives(harness::network::ANYCAST, "killed", |lab, host, _| {
+    lab.survives(ANYCAST, "killed", |lab, host, _| {
         drop(lab.on(host, "systemctl kill --kill-whom=main -s KILL quorate@door"))
     });
     lab.settle(); // systemd starts it again
-    lab.survives(harness::network::ANYCAST, "hangs", |lab, host, _| {
+    lab.survives(ANYCAST, "hangs", |lab, host, _| {
         drop(lab.on(host, "systemctl kill --kill-whom=main -s STOP quorate@door"))
     });
     lab.settle(); // its watchdog ends it
-    lab.survives(harness::network::ANYCAST, "uplink cut", |_, host, card| {
+    lab.survives(ANYCAST, "uplink cut", |_, host, card| {
         harness::network::set_cables(host, &[card], false)
     });
-    harness::network::HOSTS
+    HOSTS
         .iter()
         .for_each(|host| harness::network::set_cables(host, &["up1", "up2"], true));
     lab.settle();
-    lab.survives(harness::network::ANYCAST, "rebooted", |lab, host, _| {
+    lab.survives(ANYCAST, "rebooted", |lab, host, _| {
         drop(lab.try_on(host, "systemctl reboot"))
     });
     lab.settle();
-    let mut off = None;
-    lab.survives(harness::network::ANYCAST, "powered off", |lab, host, _| {
-        lab.power_off(host);
-        off = Some(host);
-    });
-    lab.power_on(off.unwrap());
-    lab.settle();
+    lab.survives_power_cut(ANYCAST);
     // Each provider routes an address of its own, and what is sent from it must leave there.
-    for address in [harness::network::OF_PROVIDER[0], harness::network::OF_PROVIDER[1], IPV6] {
+    for address in [OF_PROVIDER[0], OF_PROVIDER[1], IPV6] {
         lab.survives(address, &format!("{address}: drained"), |lab, host, _| {
             lab.on(host, "quorate node drain --for 3s");
         });
@@ -162,58 +164,42 @@ fn what_happens_to_hosts() {
         lab.on(host, "systemctl kill --kill-whom=main -s KILL quorate@door");
     });
     lab.settle();
-    lab.survives(harness::network::ANYCAST, "router lost", |lab, _, _| lab.lose_router(1));
+    lab.survives(ANYCAST, "router lost", |lab, _, _| lab.lose_router(1));
     lab.mend_router(1);
     lab.settle();
 }
 
 fn start_all(lab: &Lab) {
-    for host in harness::network::HOSTS {
+    for host in HOSTS {
         lab.on(host, "systemctl start quorate@door");
     }
     lab.settle();
 }
 
-/// A package ends no node: the operator says when to switch.
+/// A package ends no node. The service stays the same through a cutover, in its sandbox and with its watchdog.
 #[test]
+#[ignore = "make test-all"]
 fn an_upgrade_restarts_nothing() {
-    let Some(lab) = Lab::start(Layout::Anycast) else { return };
+    let Some(mut lab) = Lab::start(Layout::Anycast) else {
+        return;
+    };
     // As `make lab` runs commands.
     let mut on_a = Command::new("bash");
     on_a.args(["-c", &lab.script_for("a"), "a", "quorate", "list"]);
     assert!(harness::shell::output(&mut on_a).unwrap().contains("door"));
-    let process = || lab.on("a", "systemctl show -p MainPID --value quorate@door");
-    let before = process();
-    lab.copy("a", &lab.next_package(), "next.deb");
-    lab.on("a", "dpkg -i /root/next.deb");
-    assert_eq!(process(), before);
-    assert!(lab.on("a", "dpkg-query -W quorate").contains("9.9"));
+
+    let process = |lab: &Lab| lab.on("a", "systemctl show -p MainPID --value quorate@door");
+    let (before, next) = (process(&lab), lab.next_package());
+    lab.copy("a", &next, "next.deb");
+    lab.on("a", "dpkg -i /root/next.deb && dpkg-query -W quorate | grep 9.9");
     lab.on(
         "a",
         concat!("test -x /usr/lib/quorate/", env!("CARGO_PKG_VERSION"), "/quorate"),
     );
-    let score = lab.on(
-        "a",
-        "systemd-analyze security --no-pager quorate@door.service | tail -n 1",
-    );
-    eprintln!("{score}");
     lab.on(
         "a",
-        "systemd-analyze security --threshold=15 quorate@door.service >/dev/null",
+        "systemd-analyze security --no-pager --threshold=15 quorate@door.service",
     );
-}
-
-/// The service stays the same through a switch, in its sandbox and with its watchdog.
-#[test]
-#[ignore = "make test-all"]
-fn a_switch_under_systemd() {
-    let Some(mut lab) = Lab::start(Layout::Anycast) else {
-        return;
-    };
-    let process = |lab: &Lab| lab.on("a", "systemctl show -p MainPID --value quorate@door");
-    let (before, next) = (process(&lab), lab.next_package());
-    lab.copy("a", &next, "next.deb");
-    lab.on("a", "dpkg -i /root/next.deb");
     let refused = lab.try_on("a", "quorate upgrade --try").unwrap_err();
     assert!(refused.contains("not installed"), "{refused}");
     let runs = |lab: &Lab, host, version| lab.on(host, "quorate status --json").contains(&format!("\"{version}+"));
@@ -226,12 +212,12 @@ fn a_switch_under_systemd() {
     lab.settle();
     assert!(runs(&lab, "b", env!("CARGO_PKG_VERSION")));
     lab.on("a", "quorate upgrade --try");
-    lab.survives(harness::network::ANYCAST, "upgraded", |lab, host, _| {
+    lab.survives(ANYCAST, "upgraded", |lab, host, _| {
         drop(lab.on(host, "quorate upgrade"))
     });
     // Longer than the watchdog waits.
     lab.on("a", "sleep 11");
-    assert!(harness::network::HOSTS.iter().all(|host| runs(&lab, host, "9.9")));
+    assert!(HOSTS.iter().all(|host| runs(&lab, host, "9.9")));
     assert_eq!(process(&lab), before);
     lab.on("a", "systemctl stop quorate@door");
     assert_eq!(
@@ -244,7 +230,9 @@ fn a_switch_under_systemd() {
 #[test]
 #[ignore = "make test-all"]
 fn the_browser_console_works_in_the_sandbox() {
-    let Some(lab) = Lab::start(Layout::Anycast) else { return };
+    let Some(lab) = Lab::start(Layout::Floating) else {
+        return;
+    };
     let certificates = Certificates::make(&lab.folder.path().join("web"), "IP:127.0.0.1", "nobody");
     for what in ["crt", "key"] {
         lab.copy("a", &certificates.file("server", what), &format!("web.{what}"));
@@ -283,7 +271,7 @@ fn play() {
     let Some(lab) = Lab::start(layout) else { return };
     let bin = lab.folder.path().join("bin");
     std::fs::create_dir(&bin).unwrap();
-    for host in harness::network::HOSTS {
+    for host in HOSTS {
         let file = bin.join(host);
         std::fs::write(&file, lab.script_for(host)).unwrap();
         sh(&format!("chmod +x {}", file.display()));

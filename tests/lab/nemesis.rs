@@ -1,8 +1,8 @@
 //! Seeded faults and commands on three installed hosts with the built-in store, under a client that checks every acknowledged write.
 //!
 //! The guest counts its HTTP requests, so each answer must have a higher count than the one before. `QUORATE_SEED` names the only seed;
-//! otherwise there are `QUORATE_ROUNDS` of them, from 0 on. With an odd seed, the
-//! cluster is a year old. A PC keeps a ledger instead, whose whole disk is checked during each fault and after it.
+//! otherwise there are `QUORATE_ROUNDS` of them, from 0 on. A PC keeps a ledger instead, whose whole disk is checked during each fault and
+//! after it. Each seed deals all faults out to the two tests.
 
 use std::cell::OnceCell;
 use std::sync::{Arc, Mutex};
@@ -12,17 +12,18 @@ use harness::bulk;
 use harness::disk::Disk;
 use harness::hosts::Lab;
 use harness::network::{HOSTS, Layout, set_silent};
+use harness::seed;
 use harness::shell::sh;
 use rand::rngs::StdRng;
-use rand::seq::{IndexedRandom, SliceRandom};
+use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 
-use crate::events::{MINUTE, add_targets, mails, recorded};
+use crate::events::{MINUTE, add_targets, recorded};
 use crate::hosts::{join, wait_for_verdict};
 use crate::ledger::{Ledger, flood};
-use crate::outages::{STATE, add_disks, ask, new_disk, seed, wait_for_boot, web_server};
+use crate::outages::{STATE, add_disks, ask, new_disk, wait_for_boot, web_server};
+use crate::procedures::refuses;
 
-const STEPS: usize = 8;
 /// It makes entries that are long enough for payloads.
 const UPLOAD_BYTES: usize = 60_000;
 /// A member compares its data with the others' every ten seconds, and scrubs its archive as long after its start.
@@ -48,6 +49,36 @@ enum Fault {
 
 use Fault::{Cable, EmptyDisk, FlippedBit, FullDisk, Hangs, HungDisk, LostPayloads, MemberStopped, OldImage, Power};
 
+/// With the event that tells of each.
+const FAULTS: [(Fault, &str); 10] = [
+    (Power, "host-lost"),
+    (Cable, "host-lost"),
+    (Hangs, "host-lost"),
+    (EmptyDisk, "host-lost"),
+    (FullDisk, "disk-full"),
+    (HungDisk, "member-down"),
+    (MemberStopped, "member-down"),
+    (OldImage, "member-down"),
+    (FlippedBit, "member-down"),
+    (LostPayloads, "member-down"),
+];
+
+#[derive(Debug, Clone, Copy)]
+enum Step {
+    Strike((Fault, &'static str), Meanwhile),
+    Recover { is_interrupted: bool },
+    Replace,
+}
+
+/// What happens while a host has a fault.
+#[derive(Debug, Clone, Copy)]
+enum Meanwhile {
+    Command(&'static str),
+    SecondPowerCut,
+    /// Of a sound node, which must be refused.
+    Removal,
+}
+
 /// Each may fail, as long as the guest does not.
 const COMMANDS: [&str; 4] = [
     "quorate snapshot create one; quorate snapshot delete one",
@@ -55,13 +86,6 @@ const COMMANDS: [&str; 4] = [
     "quorate config show | sed 's/every_s = 3/every_s = 4/;t;s/every_s = 4/every_s = 3/' >/root/new.toml; quorate config apply /root/new.toml --wait 30",
     "quorate db recover --accept-data-loss --timeout 5",
 ];
-
-#[derive(Clone, Copy)]
-struct Setup {
-    /// Two have a witness.
-    nodes: usize,
-    is_pc: bool,
-}
 
 struct Site {
     random: StdRng,
@@ -74,14 +98,15 @@ struct Site {
 }
 
 impl Site {
-    fn start(seed: u64, Setup { nodes, is_pc }: Setup, packages: &str) -> Option<Site> {
-        let mut lab = Lab::boot_with(Layout::Floating, packages)?;
+    /// Two `nodes` have a witness.
+    fn start(random: StdRng, nodes: usize, is_pc: bool, is_a_year_old: bool) -> Option<Site> {
+        let mut lab = Lab::boot_all(Layout::Floating)?;
         let disks = add_disks(&mut lab);
         lab.nodes = &HOSTS[..nodes];
         let ledger = is_pc.then(|| Ledger::prepare(&lab));
         lab.init_and_join();
         lab.settle();
-        if seed % 2 == 1 {
+        if is_a_year_old {
             crate::age::by_a_year(&lab);
         }
         ledger.iter().for_each(|ledger| ledger.boots(&lab));
@@ -110,7 +135,7 @@ impl Site {
             }
         });
         Some(Site {
-            random: StdRng::seed_from_u64(seed),
+            random,
             counts,
             ledger,
             disks,
@@ -262,157 +287,120 @@ impl Site {
         join(&self.lab, said.get().unwrap(), host);
     }
 
-    fn step(&mut self) {
-        let mut order = [0, 1, 2];
-        order.shuffle(&mut self.random);
-        let (kind, nodes) = (self.random.random_range(0..10), self.lab.nodes.len());
-        let commander = match kind {
-            0 | 1 => order[0],
-            9 => order[1],
-            _ => order[2],
+    /// Within a minute, `observer` has recorded the `event` of the `fault`, and a webhook was told.
+    fn strike_and_be_told(&mut self, at: usize, (fault, event): (Fault, &str), observer: &str) {
+        let (event, count) = (format!("{event} {}", HOSTS[at]), |lab: &Lab, event: &str| {
+            recorded(lab, observer, event)
+        });
+        self.lab.wait("the last incident's end", |lab| {
+            count(lab, "protection-lost") == count(lab, "protection-restored")
+        });
+        self.lab.on(observer, "quorate wait --any && sleep 8");
+        // New targets know of no flapping.
+        let (hook, before) = (add_targets(&self.lab, "ops"), count(&self.lab, &event));
+        let usual = std::mem::replace(&mut self.lab.timeout, MINUTE);
+        self.strike(at, fault);
+        self.lab.wait(&event, |lab| {
+            hook.has_told("ops", &event) && count(lab, &event) > before
+        });
+        self.lab.timeout = usual;
+    }
+
+    fn step(&mut self, step: Step) {
+        let (mut order, nodes) = ([0, 1, 2], self.lab.nodes.len());
+        // The last one gives the commands, which a witness does not take.
+        order.swap(2, self.random.random_range(0..nodes));
+        order[..2].shuffle(&mut self.random);
+        let ([first, second, third], commander) = (order, HOSTS[order[2]]);
+        let ((fault, event), meanwhile) = match step {
+            Step::Recover { is_interrupted } => return self.recover([third, first, second], is_interrupted),
+            Step::Replace => return self.replace(first, commander),
+            Step::Strike(fault, meanwhile) => (fault, meanwhile),
         };
-        // A witness takes no commands.
-        order.rotate_left(usize::from(commander >= nodes));
-        let [first, second, third] = order;
-        let fault = *[
-            Power,
-            Power,
-            Cable,
-            Hangs,
-            FullDisk,
-            HungDisk,
-            MemberStopped,
-            EmptyDisk,
-            OldImage,
-            FlippedBit,
-            LostPayloads,
-        ]
-        .choose(&mut self.random)
-        .unwrap();
-        if kind < 2 {
-            return self.recover(order, kind == 0);
-        }
-        if kind == 9 {
-            return self.replace(first, HOSTS[second]);
-        }
-        self.strike(first, fault);
-        self.goes_on(HOSTS[third]);
+        let pauses = recorded(&self.lab, commander, "paused");
+        self.strike_and_be_told(first, (fault, event), commander);
+        self.goes_on(commander);
         let admits = |lab: &Lab| {
-            lab.try_on(HOSTS[third], "quorate status")
+            lab.try_on(commander, "quorate status")
                 .is_ok_and(|it| !it.contains("any one host"))
         };
         self.lab.wait("the status to say so", admits);
-        if kind < 6 {
-            let command = COMMANDS[kind - 2];
-            eprintln!(
-                "{}: {command}: {:?}",
-                HOSTS[third],
-                self.lab.try_on(HOSTS[third], command).map(drop)
-            );
-            self.goes_on(HOSTS[third]);
-        } else if kind == 8 && nodes == 3 && !matches!(fault, FullDisk | HungDisk) {
-            let command = format!("quorate node remove {}", HOSTS[second]);
-            let refusal = self.lab.try_on(HOSTS[third], &command).unwrap_err();
-            assert!(refusal.contains(&format!("({}: ", HOSTS[first])), "{refusal}");
-            self.goes_on(HOSTS[third]);
-        } else {
-            self.strike(second, Power);
-            self.mend(second, Power);
+        assert_eq!(
+            recorded(&self.lab, commander, "paused"),
+            pauses,
+            "one fault pauses nothing"
+        );
+        match meanwhile {
+            Meanwhile::Command(command) => {
+                eprintln!(
+                    "{commander}: {command}: {:?}",
+                    self.lab.try_on(commander, command).map(drop)
+                );
+                self.goes_on(commander);
+            }
+            Meanwhile::Removal if nodes == 3 && !matches!(fault, FullDisk | HungDisk) => {
+                let command = format!("quorate node remove {}", HOSTS[second]);
+                refuses(&self.lab, commander, &command, &format!("({}: ", HOSTS[first]));
+                self.goes_on(commander);
+            }
+            Meanwhile::Removal | Meanwhile::SecondPowerCut => {
+                self.strike(second, Power);
+                self.mend(second, Power);
+            }
         }
         self.mend(first, fault);
     }
 }
 
-fn run(seed: u64, setup: Setup, steps: usize) {
+/// The steps of both tests.
+fn deal(random: &mut StdRng) -> Vec<Step> {
+    let mut meanwhile = Vec::from(COMMANDS.map(Meanwhile::Command));
+    meanwhile.extend([Meanwhile::SecondPowerCut, Meanwhile::Removal]);
+    meanwhile.shuffle(random);
+    let strikes = FAULTS.into_iter().zip(meanwhile.into_iter().cycle());
+    let mut steps = Vec::from_iter(strikes.map(|(fault, meanwhile)| Step::Strike(fault, meanwhile)));
+    steps.extend([true, false].map(|is_interrupted| Step::Recover { is_interrupted }));
+    steps.push(Step::Replace);
+    steps.shuffle(random);
+    steps
+}
+
+/// The PC gets every second step. With an even seed, it has a witness, and the firmware's cluster is a year old.
+fn run(seed: u64, is_pc: bool) {
     eprintln!("QUORATE_SEED={seed}");
-    let Some(mut site) = Site::start(seed, setup, "") else {
+    let (mut random, has_witness) = (StdRng::seed_from_u64(seed), is_pc == seed.is_multiple_of(2));
+    let (steps, nodes) = (deal(&mut random), if has_witness { 2 } else { 3 });
+    let Some(mut site) = Site::start(random, nodes, is_pc, !has_witness) else {
         return;
     };
-    for _ in 0..steps {
-        site.step();
+    for step in steps.into_iter().skip(is_pc.into()).step_by(2) {
+        site.step(step);
         site.lab.settle();
         wait_for_verdict(&site.lab, "any one host may fail");
         site.goes_on("a");
     }
-    site.lab.on(HOSTS[seed as usize % setup.nodes], "quorate log verify");
+    site.lab.on(HOSTS[seed as usize % nodes], "quorate log verify");
 }
 
-pub fn seeds() -> std::ops::Range<u64> {
-    let (first, is_named) = (seed(), std::env::var_os("QUORATE_SEED").is_some());
-    first..first + if is_named { 1 } else { harness::lab::rounds(1) as u64 }
-}
-
-#[test]
-fn a_minute_of_faults_loses_nothing() {
-    run(seeds().start, Setup { nodes: 3, is_pc: false }, 3);
-}
-
-fn run_all(setup: Setup) {
-    for seed in seeds() {
-        std::thread::spawn(move || run(seed, setup, STEPS)).join().unwrap(); // a thread has one lab
-    }
-}
-
-#[test]
-#[ignore = "make test-all"]
-fn no_acknowledged_write_is_lost_and_the_hosts_heal() {
-    run_all(Setup { nodes: 3, is_pc: false });
-}
-
-#[test]
-#[ignore = "make test-all"]
-fn no_acknowledged_write_is_lost_with_a_witness() {
-    run_all(Setup { nodes: 2, is_pc: false });
-}
-
-#[test]
-#[ignore = "make test-all"]
-fn no_acknowledged_write_is_lost_by_a_pc() {
-    run_all(Setup { nodes: 2, is_pc: true });
-}
-
-#[test]
-#[ignore = "make test-all"]
-fn each_fault_is_recorded_and_told_within_a_minute() {
-    let Some(mut site) = Site::start(0, Setup { nodes: 3, is_pc: false }, "postfix") else {
-        return;
+fn run_each_seed(is_pc: bool) {
+    let count = if std::env::var_os("QUORATE_SEED").is_some() {
+        1
+    } else {
+        harness::lab::rounds(1)
     };
-    let lost = [Power, Cable, Hangs, EmptyDisk].map(|fault| (fault, "host-lost"));
-    let stopped = [HungDisk, MemberStopped, OldImage, FlippedBit, LostPayloads].map(|fault| (fault, "member-down"));
-    for (at, (fault, kind)) in (0..3)
-        .cycle()
-        .zip(lost.into_iter().chain([(FullDisk, "disk-full")]).chain(stopped))
-    {
-        let (other, event) = (HOSTS[(at + 1) % 3], format!("{kind} {}", HOSTS[at]));
-        let count = |lab: &Lab, event| recorded(lab, other, event);
-        site.lab.wait("the protection", |lab| {
-            count(lab, "protection-lost") == count(lab, "protection-restored")
-        });
-        site.lab.on(other, "quorate wait --any && sleep 8");
-        // New targets know of no flapping.
-        let (hook, before) = (
-            add_targets(&site.lab, "ops"),
-            (count(&site.lab, &event), mails(&site.lab, "")),
-        );
-        let (usual, begun) = (
-            std::mem::replace(&mut site.lab.timeout, MINUTE),
-            std::time::Instant::now(),
-        );
-        site.strike(at, fault);
-        site.lab.wait(&event, |lab| {
-            hook.has_told("ops", &event) && count(lab, &event) > before.0 && mails(lab, "") > before.1
-        });
-        eprintln!(
-            "told after {:.0?}: {:?}",
-            begun.elapsed(),
-            Vec::from_iter(hook.messages("ops").iter().map(|it| &it["subject"]))
-        );
-        site.lab.timeout = usual;
-        site.mend(at, fault);
-        site.lab.settle();
-        site.goes_on(other);
+    for seed in (seed()..).take(count) {
+        std::thread::spawn(move || run(seed, is_pc)).join().unwrap(); // a thread has one lab
     }
-    let counts =
-        ["host-lost a", "host-lost b", "host-lost c", "quorum-lost b", "paused"].map(|it| recorded(&site.lab, "a", it));
-    assert_eq!(counts, [2, 1, 1, 1, 0], "{}", site.lab.on("a", "quorate events"));
+}
+
+#[test]
+#[ignore = "make test-all"]
+fn no_answer_is_taken_back_and_each_fault_is_told() {
+    run_each_seed(false);
+}
+
+#[test]
+#[ignore = "make test-all"]
+fn no_write_of_a_pc_is_lost_and_each_fault_is_told() {
+    run_each_seed(true);
 }

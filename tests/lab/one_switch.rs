@@ -1,5 +1,6 @@
 //! Three hosts on one switch, set up with `quorate init` and `quorate join` and nothing else.
 
+use harness::by_seed;
 use harness::hosts::Lab;
 use harness::network::{BRIDGED, FLOATING, HOSTS, Layout};
 use harness::shell::sh;
@@ -26,16 +27,6 @@ fn reboot(lab: &mut Lab, address: &str) -> &'static str {
     rebooted
 }
 
-fn lose_power(lab: &mut Lab, address: &str) {
-    let mut off = HOSTS[0];
-    lab.survives(address, "powered off", |lab, host, _| {
-        lab.power_off(host);
-        off = host;
-    });
-    lab.power_on(off);
-    lab.settle();
-}
-
 /// With the other nodes drained, the guest's traffic can only pass through `host`.
 fn assert_serves_alone(lab: &Lab, host: &str, address: &str) {
     let others = || HOSTS.into_iter().filter(|other| *other != host);
@@ -46,7 +37,7 @@ fn assert_serves_alone(lab: &Lab, host: &str, address: &str) {
 }
 
 #[test]
-fn a_floating_address_needs_no_setting_of_the_hosts() {
+fn a_floating_address_needs_no_setting_of_the_hosts_and_outlives_them() {
     let Some(mut lab) = Lab::start(Layout::Floating) else {
         return;
     };
@@ -62,29 +53,16 @@ fn a_floating_address_needs_no_setting_of_the_hosts() {
     }
     lab.on(stopped, "systemctl start quorate@door");
     lab.settle();
-    lose_power(&mut lab, FLOATING[0]);
-}
-
-#[test]
-#[ignore = "make test-all"]
-fn a_floating_address_outlives_nodes_and_hosts() {
-    let Some(mut lab) = Lab::start(Layout::Floating) else {
-        return;
-    };
-    for address in FLOATING {
-        lab.wait_answering(address);
-        for (what, command) in [
-            ("drained", "quorate node drain --for 3s"),
-            ("killed", "systemctl kill --kill-whom=main -s KILL quorate@door"),
-            ("hangs", "systemctl kill --kill-whom=main -s STOP quorate@door"),
-        ] {
-            lab.survives(address, what, |lab, host, _| drop(lab.on(host, command)));
-            lab.settle();
-        }
-        let rebooted = reboot(&mut lab, address);
-        assert_serves_alone(&lab, rebooted, address);
-        lose_power(&mut lab, address);
+    for (address, signal) in FLOATING.into_iter().zip(by_seed([["KILL", "STOP"], ["STOP", "KILL"]])) {
+        let command = format!("systemctl kill --kill-whom=main -s {signal} quorate@door");
+        lab.survives(address, signal, |lab, host, _| drop(lab.on(host, &command)));
+        lab.settle();
     }
+    let rebooted = reboot(&mut lab, FLOATING[0]);
+    FLOATING
+        .iter()
+        .for_each(|address| assert_serves_alone(&lab, rebooted, address));
+    lab.survives_power_cut(FLOATING[1]);
     assert_hosts_well(&lab, &FLOATING);
 }
 
@@ -138,11 +116,11 @@ fn a_floating_address_outlives_mistakes_on_its_host_and_changes_only_when_applie
         let sed = format!("sed -i 's/{from}/{to}/' /etc/quorate/door/cluster.toml");
         HOSTS.iter().for_each(|host| drop(lab.on(host, &sed)));
     };
-    let database = "\"10.9.0.254\"";
-    edit(&format!("\"{old}\""), database);
+    let switch = "\"10.9.0.254\"";
+    edit(&format!("\"{old}\""), switch);
     let refused = lab.try_on("a", "quorate guest apply").unwrap_err();
     assert!(refused.contains("is not free"), "{refused}");
-    edit(database, &format!("\"{new}\""));
+    edit(switch, &format!("\"{new}\""));
     HOSTS.iter().for_each(|host| wait_settings_read(&lab, host));
     wait_found(&lab, old);
     let blamed = || {
@@ -190,6 +168,6 @@ fn a_tap_joins_its_bridge_at_every_boot() {
     let rebooted = reboot(&mut lab, BRIDGED);
     assert!(lab.on(rebooted, "ip link show master br0").contains("door:"));
     assert_serves_alone(&lab, rebooted, BRIDGED);
-    lose_power(&mut lab, BRIDGED);
+    lab.survives_power_cut(BRIDGED);
     assert_hosts_well(&lab, &[]);
 }

@@ -58,10 +58,3 @@ pub fn add_disks(lab: &mut Lab) -> [Disk; 3] {
     HOSTS.iter().for_each(|host| wait_for_boot(lab, host));
     disks
 }
-
-/// That of `QUORATE_SEED`, or else 0.
-pub fn seed() -> u64 {
-    let seed = std::env::var("QUORATE_SEED").map_or(0, |text| text.parse().expect("QUORATE_SEED is a number"));
-    eprintln!("QUORATE_SEED={seed}");
-    seed
-}

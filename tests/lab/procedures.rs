@@ -193,7 +193,9 @@ fn refuses_invitation(lab: &Lab, host: &str, join: &str, said: &str) {
 
 #[test]
 fn hosts_come_go_and_are_lost() {
-    let Some(mut lab) = Lab::start_bare() else { return };
+    let Some(mut lab) = Lab::start(Layout::Floating) else {
+        return;
+    };
     let [add, join] = steps("how-to/nodes", "Add a host");
     let [leave, remove] = steps("how-to/nodes", "Remove a host");
     lab.add_host("d");
@@ -234,7 +236,9 @@ fn hosts_come_go_and_are_lost() {
 #[test]
 #[ignore = "make test-all"]
 fn the_data_moves_to_another_disk() {
-    let Some(mut lab) = Lab::start_bare() else { return };
+    let Some(mut lab) = Lab::start(Layout::Floating) else {
+        return;
+    };
     let steps = steps("tutorial/install", "Put the data on another disk").map(|step| {
         step.replace("mount /dev/sdb1", "mount --bind /srv/disk")
             .replace("UUID=$(blkid -s UUID -o value /dev/sdb1)", "/srv/disk")

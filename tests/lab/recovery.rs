@@ -1,15 +1,17 @@
 //! Hosts stop, start, are cut off and lose their power in a seeded order, until `quorate db recover` is needed. Without consent it takes no
 //! answer back, and with consent none that a disk within its reach has.
 
+use harness::by_seed;
 use harness::disk::Disk;
 use harness::hosts::Lab;
 use harness::lab::rounds;
 use harness::network::{HOSTS, Layout, set_silent};
+use harness::seed;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use crate::changes::wait_until_protected;
-use crate::outages::{add_disks, answer, seed, wait_for_member};
+use crate::outages::{add_disks, answer, wait_for_member};
 
 const RECOVER: &str = "quorate db recover --timeout 5";
 
@@ -143,22 +145,13 @@ impl Site {
     }
 }
 
-fn no_order_takes_an_answer_back(nodes: usize) {
+#[test]
+#[ignore = "make test-all"]
+fn no_order_of_outages_takes_an_answer_back() {
+    let nodes = by_seed([3, 2]);
     let mut random = StdRng::seed_from_u64(seed());
     let Some(mut site) = Site::start(nodes) else { return };
     (0..rounds(2)).for_each(|_| site.round(&mut random));
-}
-
-#[test]
-#[ignore = "make test-all"]
-fn no_order_of_outages_takes_an_answer_back_from_three_nodes() {
-    no_order_takes_an_answer_back(3);
-}
-
-#[test]
-#[ignore = "make test-all"]
-fn no_order_of_outages_takes_an_answer_back_beside_a_witness() {
-    no_order_takes_an_answer_back(2);
 }
 
 /// Only etcd has synced the last answers. The second time, the machine has only two hosts.

@@ -1,7 +1,8 @@
 //! A host that has lost its `state_dir` needs only its keys and one running peer, however old its files are.
 
+use harness::by_seed;
 use harness::hosts::Lab;
-use harness::network::{Layout, number};
+use harness::network::number;
 use harness::shell::sh;
 
 use crate::changes::{start, wait_until_protected};
@@ -62,7 +63,11 @@ fn keep_few_checkpoints(lab: &Lab) {
     lab.on("a", &format!("{edit}; quorate config apply /root/new.toml"));
 }
 
-fn returns_when_the_others_have_new_addresses(mut lab: Lab) {
+#[test]
+fn a_node_returns_when_the_others_have_new_addresses() {
+    let Some(mut lab) = by_seed([|| start(2), Lab::start_beside_database])() else {
+        return;
+    };
     keep_few_checkpoints(&lab);
     for host in ["b", "c"] {
         readdress(&lab, host);
@@ -73,21 +78,6 @@ fn returns_when_the_others_have_new_addresses(mut lab: Lab) {
     loses_its_state(&mut lab, "a");
     lab.power_off("b");
     assert!(answer(&lab) > before);
-}
-
-#[test]
-fn a_node_returns_when_the_other_one_and_the_witness_have_new_addresses() {
-    let Some(lab) = start(2) else { return };
-    returns_when_the_others_have_new_addresses(lab);
-}
-
-#[test]
-#[ignore = "make test-all"]
-fn so_it_does_beside_a_database() {
-    let Some(lab) = Lab::start(Layout::Floating) else {
-        return;
-    };
-    returns_when_the_others_have_new_addresses(lab);
 }
 
 /// The files of a have no key of a present node, and those of b name an image that no host has.

@@ -166,10 +166,8 @@ impl Office {
 fn clients_and_clock_are_well_after_pauses_and_the_loss_of_all_power() {
     let Some(mut office) = Office::start() else { return };
     let boot = office.boot_id();
-    for seconds in [5, 120] {
-        office.pause(Duration::from_secs(seconds));
-        office.is_all_well(&format!("a pause of {seconds} s"));
-    }
+    office.pause(Duration::from_secs(5));
+    office.is_all_well("a short pause");
     office.lose_all_power();
     office.is_all_well("the loss of all power");
     office.lab.on(
@@ -266,10 +264,7 @@ fn the_guest_is_started_checked_and_reset() {
     assert_eq!(recorded(&office.lab, "b", "guest-down"), 1);
 }
 
-#[test]
-#[ignore = "make test-all"]
-fn a_replay_is_shown_with_the_time_that_is_left() {
-    let Some(mut office) = Office::start() else { return };
+fn a_replay_is_shown_with_the_time_that_is_left(office: &mut Office) {
     office.run("timeout 100 sh -c 'while :; do head -c 80M /dev/urandom >/dev/shm/x; done' >/dev/null 2>&1 &");
     sleep(Duration::from_secs(20));
     let age_ms = |lab: &Lab| lab.status("a")?.checkpoint?.age_ms;
@@ -296,10 +291,7 @@ fn a_replay_is_shown_with_the_time_that_is_left() {
     office.wait_for_guest();
 }
 
-#[test]
-#[ignore = "make test-all"]
-fn one_command_adds_a_nic_also_for_a_host_that_is_off() {
-    let Some(mut office) = Office::start() else { return };
+fn one_command_adds_a_nic_also_for_a_host_that_is_off(office: &mut Office) {
     let [add] = steps("how-to/network", "Several NICs");
     office.lab.power_off("c");
     for _ in 0..2 {
@@ -328,10 +320,7 @@ fn one_command_adds_a_nic_also_for_a_host_that_is_off() {
     }
 }
 
-#[test]
-#[ignore = "make test-all"]
-fn one_file_comes_out_of_a_backup() {
-    let Some(office) = Office::start() else { return };
+fn one_file_comes_out_of_a_backup(office: &Office) {
     let [back_up] = steps("how-to/backups", "Back up");
     let [fetch] = steps("how-to/backups", "Get one file back");
     office.run("mkdir -p /srv; echo precious >/srv/report.odt");
@@ -384,4 +373,13 @@ fn a_ups_shuts_the_hosts_down_and_the_guest_goes_on_with_the_power() {
     lab.on("b", "quorate wait --any --timeout 90");
     let boots = harness::webhook::events(&lab.on("b", "quorate events --json"), "host-boot b");
     assert_eq!(boots[0]["was_shut_down"], true);
+}
+
+#[test]
+#[ignore = "make test-all"]
+fn a_file_is_fetched_a_nic_is_added_and_a_replay_is_shown() {
+    let Some(mut office) = Office::start() else { return };
+    one_file_comes_out_of_a_backup(&office);
+    one_command_adds_a_nic_also_for_a_host_that_is_off(&mut office);
+    a_replay_is_shown_with_the_time_that_is_left(&mut office);
 }

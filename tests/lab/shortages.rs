@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use harness::by_seed;
 use harness::flip::flip_bits;
 use harness::network::HOSTS;
 use harness::shell::sh;
@@ -134,7 +135,10 @@ impl Resource {
     }
 }
 
-fn commands_are_refused(nodes: usize) {
+#[test]
+#[ignore = "make test-all"]
+fn commands_are_refused() {
+    let nodes = by_seed([2, 3]);
     let Some(mut site) = Site::start(nodes) else { return };
     let disk = "[[guest.disk]]\\nimage = \"/root/new.img\"\\n";
     site.lab.on(
@@ -166,7 +170,10 @@ fn commands_are_refused(nodes: usize) {
     });
 }
 
-fn the_guest_waits_for_room(nodes: usize) {
+#[test]
+#[ignore = "make test-all"]
+fn the_guest_waits_for_room() {
+    let nodes = by_seed([3, 2]);
     let Some(mut site) = Site::start(nodes) else { return };
     for (resource, left, key) in [
         (Resource::Disk, FLOOR_MIB + 150, 'd'),
@@ -185,7 +192,10 @@ fn the_guest_waits_for_room(nodes: usize) {
     site.lab.on("b", "quorate log verify");
 }
 
-fn commands_end_a_pause(nodes: usize) {
+#[test]
+#[ignore = "make test-all"]
+fn commands_end_a_pause() {
+    let nodes = by_seed([2, 3]);
     let Some(mut site) = Site::start(nodes) else { return };
     site.leave(site.lab.nodes, Resource::Memory, 300);
     site.press('m');
@@ -269,23 +279,3 @@ fn a_large_guest_harms_no_sound_host() {
     let said = site.lab.on("c", &format!("! {join} 2>&1"));
     assert!(said.contains("MiB of disk space"), "{said}");
 }
-
-macro_rules! with_both_layouts {
-    ($($test:ident),*) => {$(
-        mod $test {
-            #[test]
-            #[ignore = "make test-all"]
-            fn with_three_nodes() {
-                super::$test(3);
-            }
-
-            #[test]
-            #[ignore = "make test-all"]
-            fn with_a_witness() {
-                super::$test(2);
-            }
-        }
-    )*};
-}
-
-with_both_layouts!(commands_are_refused, the_guest_waits_for_room, commands_end_a_pause);

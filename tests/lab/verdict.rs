@@ -7,6 +7,7 @@ use harness::hosts::Lab;
 use harness::lab::lan::nft;
 use harness::lab::rounds;
 use harness::network::{HOSTS, number};
+use harness::seed;
 use quorate_store::etcd::status::MemberState;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
@@ -14,7 +15,7 @@ use rand::{RngExt, SeedableRng};
 use serde_json::Value;
 
 use crate::changes::{start, wait_until_protected};
-use crate::outages::{answer, seed, wait_for_member};
+use crate::outages::{answer, wait_for_member};
 
 const RAFT: u16 = 7300;
 

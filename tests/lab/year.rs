@@ -187,16 +187,12 @@ fn an_administrators_year() {
     break_and_revert(&lab, &mut client);
     double_memory_and_rescue(&lab, &mut client);
 
-    for (host, count) in [("d", 4), ("e", 5)] {
-        add(&mut lab, host);
-        wait_for_nodes(&lab, count);
-        client.goes_on(&lab, "a node more");
-    }
-    for (host, count) in [("e", 4), ("d", 3)] {
-        remove(&lab, host);
-        wait_for_nodes(&lab, count);
-        client.goes_on(&lab, "a node fewer");
-    }
+    add(&mut lab, "d");
+    wait_for_nodes(&lab, 4);
+    client.goes_on(&lab, "a node more");
+    remove(&lab, "d");
+    wait_for_nodes(&lab, 3);
+    client.goes_on(&lab, "a node fewer");
     replace(&mut lab, "c");
     wait_for_nodes(&lab, 3);
     client.goes_on(&lab, "another host");

@@ -74,8 +74,8 @@ def scripts() -> list[Test]:
         "sanitizers": ["tests/sanitize"],
         "arm64 host": ["tests/arm64-host"],
         "arm64 kernel": ["tests/arm64-kernel"],
-        "Debian 13": ["tests/debian-13"],
-        "fuzzers": ["tests/fuzz/run", os.environ.get("FUZZ", "30")],
+        "Debian 13": ["tests/debian-13", "demo"],
+        "fuzzers": ["tests/fuzz/run", "--discard", "5"],
     }
     return [Test(f"script {name}", command, is_slow=True) for name, command in commands.items()]
 

@@ -55,7 +55,7 @@ class Running:
         with self.output:
             self.output.seek(0)
             lines = self.output.read().strip().splitlines()
-        if code == CANNOT_RUN and lines and not os.environ.get("QUORATE_REQUIRE"):
+        if code == CANNOT_RUN and lines and os.environ.get("QUORATE_REQUIRE", "0") == "0":
             return SKIPPED, lines[-1]
         if code != 0:
             print(f"=== output of {self.test.name}", *lines, sep="\n")

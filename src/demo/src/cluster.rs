@@ -359,11 +359,16 @@ impl Cluster {
     pub fn kill(&mut self, index: usize) -> Instant {
         let at = Instant::now();
         self.unplug(index);
+        self.kill_node(index);
+        at
+    }
+
+    /// `kill -9` only the node: a member of the built-in store on its host runs on.
+    pub fn kill_node(&mut self, index: usize) {
         if let Some(mut child) = self.processes[index].child.take() {
             let _ = child.kill(); // gone already: the same
             let _ = child.wait();
         }
-        at
     }
 
     /// `SIGSTOP` node `index`.

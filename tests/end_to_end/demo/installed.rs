@@ -166,6 +166,8 @@ fn cargo_install_from_git_runs_the_demo_after_the_checkout_is_gone() {
     let mut install = Command::new(env!("CARGO"));
     install.args(["install", "--locked", "--git", &repository, "quorate"]);
     install.args(["--bin", "quorate", "--example", "intruder"]);
+    // What it carries depends neither on the profile nor on the boards.
+    install.args(["--debug", "--no-default-features"]);
     install.arg("--root").arg(path("installed"));
     install.arg("--target-dir").arg(path("target"));
     output(install.env("CARGO_HOME", path("home")).current_dir(directory.path())).unwrap();

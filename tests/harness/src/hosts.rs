@@ -1,13 +1,12 @@
 //! Three hosts, each with a systemd of its own, on which the package is installed as docs/tutorial/install.md says.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use nix::sched::{CloneFlags, setns, unshare};
-use quorate_demo::client::{Conversation, Pace};
 use quorate_demo::topology::isolate;
 use quorate_node::admin::Status;
 use quorate_protocol::replica::Readiness;
@@ -16,7 +15,7 @@ use quorate_store::etcd::status::spare;
 use crate::network::{self, ANYCAST, FLOATING, HOSTS, Layout, OF_PROVIDER, PREFIX};
 use crate::postgres::{Options, Postgres};
 use crate::shell::{output, sh, unwrapped};
-use crate::skip;
+use crate::{echo, skip};
 
 /// Patience for what takes seconds at most on two busy cores.
 pub const TIMEOUT: Duration = Duration::from_secs(150);
@@ -36,8 +35,7 @@ pub struct Lab {
     package: PathBuf,
     /// The hosts' root folder, as they are made from it.
     image: String,
-    /// From `dpkg -i` on the first host to the first answer of the guest.
-    pub installed_after: Duration,
+
     /// The first hosts. [`Lab::install`] makes a further one the witness.
     pub nodes: &'static [&'static str],
     /// Of [`Lab::wait`].
@@ -45,22 +43,22 @@ pub struct Lab {
 }
 
 impl Lab {
-    /// Everything, from nothing; `None`: not possible here, and said so.
+    /// Three installed hosts with the built-in store; `None`: not possible here, and said so.
     pub fn start(layout: Layout) -> Option<Lab> {
         let mut lab = Lab::boot_all(layout)?;
+        lab.install();
+        Some(lab)
+    }
+
+    /// The same beside a PostgreSQL server, with floating addresses.
+    pub fn start_beside_database() -> Option<Lab> {
+        let mut lab = Lab::boot_all(Layout::Floating)?;
         let options = Options {
             listen: vec!["10.9.0.254".into()],
             prefix: ["ip", "netns", "exec", "switch"].map(String::from).to_vec(),
             ..Options::default()
         };
         lab.postgres = Some(Postgres::start_or_skip(options)?);
-        lab.install();
-        Some(lab)
-    }
-
-    /// The same with the built-in store: there is nothing beside the hosts but a switch and a client.
-    pub fn start_bare() -> Option<Lab> {
-        let mut lab = Lab::boot_all(Layout::Floating)?;
         lab.install();
         Some(lab)
     }
@@ -107,7 +105,7 @@ impl Lab {
             routers,
             package,
             image: image.trim().to_owned(),
-            installed_after: Duration::ZERO,
+
             nodes: &HOSTS,
             timeout: TIMEOUT,
         };
@@ -124,10 +122,9 @@ impl Lab {
 
     /// What an operator does.
     pub fn install(&mut self) {
-        let begun = Instant::now();
         self.init_and_join();
         self.wait_answering(self.layout.address());
-        self.installed_after = begun.elapsed();
+
         if self.layout == Layout::Anycast {
             self.name_providers();
         }
@@ -434,30 +431,33 @@ impl Lab {
         });
     }
 
-    /// A client asks the guest at `address`, and waits for each answer, while something happens to the host that it reaches, by
-    /// this card: the longest that it waited.
-    pub fn survives(
-        &mut self,
-        address: &str,
-        what: &str,
-        strike: impl FnOnce(&mut Lab, &'static str, &'static str),
-    ) -> Duration {
-        let echo = SocketAddr::new(address.parse().unwrap(), 7);
-        let conversation = Conversation::start(echo, 256, Pace::WhenBack).unwrap();
+    /// One connection to the guest at `address` lives while `strike` hits the host, and the NIC, that the client reaches.
+    pub fn survives(&mut self, address: &str, what: &str, strike: impl FnOnce(&mut Lab, &'static str, &'static str)) {
+        let conversation = echo::stream((address.parse::<IpAddr>().unwrap(), 7));
         let (host, nic) = self.path();
-        let begun = Instant::now();
+        eprintln!("{what} ({host})");
         strike(self, host, nic);
-        let (heard, until) = (conversation.echoes(), Instant::now() + TIMEOUT);
-        while conversation.echoes() < heard + 200 {
-            let lives = conversation.alive() && Instant::now() < until;
-            assert!(lives, "{what}: the connection is lost\n{}", self.describe());
-            std::thread::sleep(Duration::from_millis(20));
-        }
-        let transcript = conversation.finish();
-        assert_eq!((transcript.bytes_lost(), &transcript.broken), (0, &None), "{what}");
-        let gap = transcript.longest_gap(Some(begun));
-        eprintln!("{what} ({host}): longest gap {gap:?}");
-        gap
+        let enough = conversation.echoes() + echo::GOING_ON;
+        self.wait("the connection to go on", |lab| {
+            assert!(
+                conversation.alive(),
+                "{what}: the connection is lost\n{}",
+                lab.describe()
+            );
+            conversation.echoes() > enough
+        });
+        echo::assert_whole(conversation);
+    }
+
+    /// The host that the client reaches loses its power under a connection to `address`. Returns when it serves again.
+    pub fn survives_power_cut(&mut self, address: &str) {
+        let mut off = HOSTS[0];
+        self.survives(address, "powered off", |lab, host, _| {
+            lab.power_off(host);
+            off = host;
+        });
+        self.power_on(off);
+        self.settle();
     }
 
     /// The host, and its NIC, through which the client reaches the guest now.

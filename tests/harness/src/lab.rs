@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use quorate_demo::client::{Conversation, Pace, connect, get};
+use nix::sys::signal::Signal;
+use quorate_demo::client::{Conversation, Transcript, connect, get};
 use quorate_demo::cluster::{BUILT_IN, Cluster, Spec};
 use quorate_demo::topology::switch::{self, Attachment, FLOATING};
 use quorate_demo::topology::{self, EXTERNAL, PEERS, Topology, isolate, node, output};
@@ -15,7 +16,7 @@ use quorate_protocol::replica::Readiness;
 use crate::gateway::Gateway;
 use crate::patroni::Patroni;
 use crate::postgres::{Options, Postgres};
-use crate::skip;
+use crate::{echo, skip};
 
 pub mod busy;
 pub mod gray;
@@ -120,7 +121,7 @@ impl Lab {
             },
             mode: setup.mode,
             egress: setup.egress,
-            cluster_extra: setup.cluster_extra.into(),
+            cluster_extra: setup.cluster_lines(),
             node_extra: setup.node_extra.into(),
             second_card: setup.second_nic,
             own_addresses: setup.own_addresses,
@@ -181,7 +182,7 @@ impl Lab {
                 return false;
             }
             let holds = condition();
-            next = asked + (5 * asked.elapsed()).min(Duration::from_millis(200));
+            next = asked + (10 * asked.elapsed()).min(Duration::from_millis(300));
             holds
         };
         if let Err(error) = self.cluster.wait_for(what, TIMEOUT, sparingly) {
@@ -189,10 +190,70 @@ impl Lab {
         }
     }
 
-    /// Wait until `conversation` has had a hundred more echoes.
+    /// Waits until every running node is ready, and one of them sequences.
+    pub fn wait_ready(&self) {
+        let is_ready = |index| {
+            self.cluster
+                .status(index)
+                .is_some_and(|it| it.readiness == Readiness::Ready)
+        };
+        self.wait("all nodes to be ready", || {
+            self.cluster.running().into_iter().all(is_ready) && self.cluster.sequencer().is_some()
+        });
+    }
+
+    /// Waits until `conversation` has had further echoes.
     pub fn goes_on(&self, conversation: &Conversation) {
-        let heard = conversation.echoes();
-        self.wait("the conversation to go on", || conversation.echoes() > heard + 100);
+        let enough = conversation.echoes() + echo::GOING_ON;
+        self.wait("the conversation to go on", || conversation.echoes() > enough);
+    }
+
+    /// The `conversation` still goes on and has lost nothing, and all running nodes hold the same machine.
+    #[track_caller]
+    pub fn assert_survived(&self, conversation: Conversation) -> Transcript {
+        self.goes_on(&conversation);
+        let transcript = echo::assert_whole(conversation);
+        self.assert_digests_equal();
+        transcript
+    }
+
+    /// Starts these nodes, and waits until all are ready.
+    pub fn bring_up(&mut self, nodes: &[usize]) {
+        nodes.iter().for_each(|index| self.cluster.start_node(*index).unwrap());
+        self.wait_ready();
+    }
+
+    /// Kills these nodes together, and brings them up again.
+    pub fn restart(&mut self, nodes: &[usize]) {
+        nodes.iter().for_each(|index| self.cluster.kill_node(*index));
+        self.bring_up(nodes);
+    }
+
+    /// Waits until node `index` has ended by itself, and returns its exit code. It no longer counts as running.
+    pub fn wait_for_end(&mut self, index: usize) -> Option<i32> {
+        let begun = Instant::now();
+        loop {
+            if let Some(status) = self.cluster.ended(index) {
+                self.cluster.kill_node(index);
+                return status.code();
+            }
+            assert!(begun.elapsed() < TIMEOUT, "node {index} goes on");
+            std::thread::sleep(Duration::from_millis(10));
+        }
+    }
+
+    /// The built-in store stands still `meanwhile`.
+    pub fn without_store<T>(&self, meanwhile: impl FnOnce() -> T) -> T {
+        let signals = Vec::from_iter(
+            self.cluster
+                .running()
+                .into_iter()
+                .map(|host| gray::signaller(host, "etcd")),
+        );
+        signals.iter().for_each(|signal| signal(Signal::SIGSTOP));
+        let result = meanwhile();
+        signals.iter().for_each(|signal| signal(Signal::SIGCONT));
+        result
     }
 
     /// What `quorate ... --json` prints about node `index`.
@@ -238,7 +299,7 @@ impl Lab {
 
     pub fn wish_checkpoint(&self) {
         let node = quorate_node::admin::Client::connect(&self.cluster.admin_socket(self.cluster.running()[0]));
-        let _ = node.and_then(quorate_node::admin::Client::wish_checkpoint); // a release refuses, and takes one every ten seconds
+        let _ = node.and_then(quorate_node::admin::Client::wish_checkpoint); // a node that restarts takes no wish
     }
 
     /// Asks for a checkpoint of a later entry than the present one, and waits until the nodes have agreed on it.
@@ -248,6 +309,10 @@ impl Lab {
         self.wish_checkpoint();
         let is_new = || status().and_then(|it| it.checkpoint).is_some_and(|it| it.index > now);
         self.cluster.wait_for("a checkpoint", 3 * TIMEOUT, is_new).unwrap();
+    }
+
+    pub fn wait_for_checkpoints(&self, count: usize) {
+        (0..count).for_each(|_| self.wait_for_checkpoint());
     }
 
     /// Node `index`'s host on the switch loses its power: nobody gets a FIN, and no carrier changes.
@@ -419,7 +484,7 @@ impl Lab {
 
     /// A conversation with the guest's echo service that goes on while a test does something.
     pub fn converse(&self) -> Conversation {
-        Conversation::start(self.guest(7), 256, Pace::Every(Duration::from_millis(5))).unwrap()
+        echo::stream(self.guest(7))
     }
 
     /// The host of the database that most statements go through ([`StoreKind::Hosts`] only).
@@ -516,7 +581,7 @@ fn install(directory: &Path, version: &str, program: &Path) -> PathBuf {
     folder.join("quorate")
 }
 
-/// How often a test of faults in a row goes round: `usual` times, or as `make test-all` says.
+/// How often a test of faults in a row goes round: `usual` times, or as `QUORATE_ROUNDS` says.
 pub fn rounds(usual: usize) -> usize {
     let rounds = std::env::var("QUORATE_ROUNDS").ok();
     rounds.and_then(|text| text.parse().ok()).unwrap_or(usual)

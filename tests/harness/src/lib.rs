@@ -11,6 +11,7 @@ mod cable;
 pub mod certificates;
 pub mod conversation;
 pub mod disk;
+pub mod echo;
 pub mod executor;
 pub mod flip;
 pub mod flood;
@@ -50,4 +51,16 @@ pub fn program() -> PathBuf {
     places
         .find(|place| place.is_file())
         .expect("cargo builds the program with the tests")
+}
+
+/// That of `QUORATE_SEED`, or else 0.
+pub fn seed() -> u64 {
+    let seed = std::env::var("QUORATE_SEED").map_or(0, |text| text.parse().expect("QUORATE_SEED is a number"));
+    eprintln!("QUORATE_SEED={seed}");
+    seed
+}
+
+/// The seed's choice among set-ups that prove the same property. Seed 0 takes the first.
+pub fn by_seed<T, const COUNT: usize>(choices: [T; COUNT]) -> T {
+    choices.into_iter().nth(seed() as usize % COUNT).unwrap()
 }

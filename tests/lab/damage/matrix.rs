@@ -15,6 +15,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::site::{Site, files_below, flip};
 use crate::nemesis::DAMAGE_SHOWS_WITHIN;
+use harness::by_seed;
 
 /// Batches in a run of one round.
 const SAMPLE: usize = 2;
@@ -269,7 +270,10 @@ fn cells(kinds: impl Iterator<Item = String>, places: &[&'static [&'static str]]
     cells
 }
 
-fn run(nodes: usize) {
+#[test]
+#[ignore = "make test-all"]
+fn the_hosts_heal() {
+    let nodes = by_seed([2, 3]);
     let Some(site) = Site::start(nodes, "every_s = 1") else {
         return;
     };
@@ -286,7 +290,7 @@ fn run(nodes: usize) {
                 .map(|(kind, file)| ((host, kind), fs::read(file).unwrap_or_default())),
         );
     }
-    let seed = crate::nemesis::seeds().start;
+    let seed = harness::seed();
     let (mut cells, mut random) = (all, StdRng::seed_from_u64(seed));
     assert!(!cells.is_empty(), "no cell matches QUORATE_CELLS");
     cells.shuffle(&mut random);
@@ -307,15 +311,4 @@ fn run(nodes: usize) {
         matrix.run(batch);
         eprintln!("  healed after {:.0?}", begun.elapsed());
     }
-}
-
-#[test]
-#[ignore = "make test-all"]
-fn three_nodes_heal() {
-    run(3);
-}
-
-#[test]
-fn two_nodes_and_a_witness_heal() {
-    run(2);
 }

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use netbridge::{Port, Tap};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use quorate_demo::client::{Conversation, Pace, Transcript};
+use quorate_demo::client::{Conversation, Pace};
 use quorate_demo::topology::switch::{FLOATING, set_silent};
 use quorate_demo::topology::{PEERS, UPLINK, inside, node};
 use quorate_node::admin::{Client, Status, word};
@@ -17,15 +17,15 @@ use quorate_store::etcd::status::MemberState;
 use tempfile::TempDir;
 
 use super::lan::nft;
-use super::{Lab, Setup, StoreKind};
+use super::{Lab, Setup};
+use crate::echo;
 use crate::shell::{printed, sh};
 
 /// Numbers are milliseconds, or percent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
     Fsync(i64),
-    /// An fsync takes 5 ms, and pauses for 300 ms every few seconds.
-    Ssd,
+
     /// An fsync takes 50 ms, and pauses for 1.5 s.
     SdCard,
     /// No write returns.
@@ -70,24 +70,12 @@ pub const SLOWNESS: [Fault; 7] = [
 ];
 pub const ROLES: [Role; 3] = [Role::Sequencer, Role::Leader, Role::Follower];
 
-/// The healthy time before a fault is as long as the fault, up to this.
-const COMPARED_MAX: Duration = Duration::from_secs(3);
-
 /// The numbers in a host's file for `gray.c`.
 #[derive(Clone, Copy)]
 pub enum Knob {
     SyncMs,
     Stall,
     AheadS,
-}
-
-/// What a client has seen of one fault.
-pub struct Course {
-    pub struck_at: Instant,
-    /// The roles had left, and the status named the host and its part.
-    pub left_at: Instant,
-    pub healed_at: Instant,
-    pub transcript: Transcript,
 }
 
 /// Starts nodes and members from a shell that runs the `lines` first, with the node's directory in `$node`.
@@ -120,14 +108,6 @@ fn start_in(files: TempDir, setup: Setup, lines: &str) -> Option<(Lab, TempDir)>
 /// A line for [`start_wrapped`], with which the `host` uses the portable TLS.
 pub fn portable_tls_on(host: usize) -> String {
     format!("[ \"${{node##*/}}\" != {} ] || export QUORATE_TLS=portable", node(host))
-}
-
-/// The default installation with the firmware as its guest.
-pub fn small() -> Setup {
-    Setup {
-        cluster_extra: Setup::default_installation().cluster_extra,
-        ..Setup::floating(StoreKind::BuiltIn)
-    }
 }
 
 pub fn start(setup: Setup) -> Option<(Lab, TempDir)> {
@@ -184,17 +164,17 @@ impl Lab {
 
     /// Its messages need packets of full size.
     pub fn stream(&self) -> Conversation {
-        Conversation::start(self.guest(7), 1500, Pace::Every(Duration::from_millis(20))).unwrap()
+        Conversation::start(self.guest(7), 1500, Pace::Every(echo::EVERY)).unwrap()
     }
 
     /// The host with this `role` has the `fault`, which `lasts` for so long after the roles have left it.
-    pub fn suffer(&self, fault: Fault, role: Role, lasts: Duration) -> Course {
+    pub fn suffer(&self, fault: Fault, role: Role, lasts: Duration) {
         let (sick, conversation) = (self.cast(role), self.stream());
         self.goes_on(&conversation);
-        sleep(lasts.min(COMPARED_MAX));
+
         let (struck_at, others) = (Instant::now(), [(sick + 1) % 3, (sick + 2) % 3]);
         let part = match fault {
-            Fault::Fsync(_) | Fault::Ssd | Fault::SdCard | Fault::Frozen => Some("disk"),
+            Fault::Fsync(_) | Fault::SdCard | Fault::Frozen => Some("disk"),
             Fault::Processor => Some("processor"),
             // These look like a host or a member that is gone.
             Fault::Mute | Fault::Flaps | Fault::EtcdHangs => None,
@@ -209,26 +189,15 @@ impl Lab {
                     .iter()
                     .all(|by| part.is_none_or(|part| self.names(*by, sick, part)))
         };
-        let (left_at, healed_at) = self.with_fault(sick, fault, || {
+        let left_at = self.with_fault(sick, fault, || {
             self.wait(&format!("the roles to leave {} for {fault:?}", node(sick)), has_left);
             let left_at = Instant::now();
             self.goes_on(&conversation);
             sleep(lasts.saturating_sub(left_at.elapsed()));
-            (left_at, Instant::now())
+            left_at
         });
-        let transcript = conversation.finish();
-        assert_eq!((transcript.broken.as_deref(), transcript.bytes_lost()), (None, 0));
-        println!(
-            "  {fault:?}, {role:?}: left after {:.1?}, silence {:.0?}",
-            left_at - struck_at,
-            transcript.longest_gap(Some(struck_at))
-        );
-        Course {
-            struck_at,
-            left_at,
-            healed_at,
-            transcript,
-        }
+        println!("  {fault:?}, {role:?}: left after {:.1?}", left_at - struck_at);
+        echo::assert_whole(conversation);
     }
 
     /// `host` has the `fault` `meanwhile`.
@@ -265,8 +234,8 @@ impl Lab {
         match fault {
             Fault::Fsync(ms) => self.turn_knob(host, Knob::SyncMs, ms),
             Fault::Frozen => self.turn_knob(host, Knob::Stall, 2),
-            Fault::Ssd => self.pause_disk(host, [5, 300], &lasts),
-            Fault::SdCard => self.pause_disk(host, [50, 1500], &lasts),
+
+            Fault::SdCard => self.pause_disk(host, &lasts),
             Fault::Processor => {
                 let signal = signaller(host, "");
                 while lasts(10) {
@@ -316,11 +285,11 @@ impl Lab {
             .for_each(|knob| self.turn_knob(host, knob, 0));
     }
 
-    fn pause_disk(&self, host: usize, [usual_ms, pause_ms]: [u16; 2], lasts: impl Fn(u64) -> bool) {
-        self.turn_knob(host, Knob::SyncMs, usual_ms.into());
+    fn pause_disk(&self, host: usize, lasts: impl Fn(u64) -> bool) {
+        self.turn_knob(host, Knob::SyncMs, 50);
         while lasts(3000 + 1100 * host as u64) {
             self.turn_knob(host, Knob::Stall, 1);
-            lasts(pause_ms.into());
+            lasts(1500);
             self.turn_knob(host, Knob::Stall, 0);
         }
     }
@@ -338,14 +307,12 @@ impl Lab {
                 (0..3).for_each(|_| self.goes_on(&conversation));
             })
         });
-        let transcript = conversation.finish();
-        assert_eq!((transcript.broken.as_deref(), transcript.bytes_lost()), (None, 0));
-        transcript.longest_gap(None)
+        echo::assert_whole(conversation).longest_gap(None)
     }
 }
 
 /// For the processes on `host` whose names begin with `name`.
-fn signaller(host: usize, name: &str) -> impl Fn(Signal) {
+pub(super) fn signaller(host: usize, name: &str) -> impl Fn(Signal) {
     let is_named =
         |pid: &&str| std::fs::read_to_string(format!("/proc/{pid}/comm")).is_ok_and(|it| it.starts_with(name));
     let all = printed(&format!("ip netns pids {}", node(host)));

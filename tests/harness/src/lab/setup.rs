@@ -19,7 +19,7 @@ pub enum StoreKind {
     Hosts,
     /// Three PostgreSQL servers with quorum commit and Patroni, on the network between the nodes.
     Quorum,
-    /// The built-in store, with a member beside each node. `Cluster::kill` then takes the whole host.
+    /// The built-in store, with a member beside each node. `Cluster::kill` then takes the whole host, and `kill_node` only its node.
     BuiltIn,
 }
 
@@ -64,7 +64,24 @@ pub struct Setup {
     pub switch: Option<Attachment>,
 }
 
+/// Three hosts with the built-in store. A test names another store only if that is its subject.
+impl Default for Setup {
+    fn default() -> Setup {
+        Setup::on(StoreKind::BuiltIn)
+    }
+}
+
 impl Setup {
+    /// The lines behind `[network]`. As with `init`, the built-in store gets no blocks, unless `cluster_extra` names that key.
+    pub(super) fn cluster_lines(&self) -> String {
+        let lines = self.cluster_extra;
+        if self.store != StoreKind::BuiltIn || lines.contains("sql_blocks") {
+            return lines.to_owned();
+        }
+        let (before, after) = lines.split_once("[checkpoint]\n").unwrap_or((lines, ""));
+        format!("{before}\n[checkpoint]\nsql_blocks = false\n{after}")
+    }
+
     /// Three nodes, translated, answers leave where questions came in.
     pub fn on(store: StoreKind) -> Setup {
         Setup {
@@ -90,12 +107,12 @@ impl Setup {
     }
 
     /// Three nodes on one switch; the guest has the floating addresses of [`quorate_demo::topology::switch`].
-    pub fn floating(store: StoreKind) -> Setup {
+    pub fn floating() -> Setup {
         Setup {
             switch: Some(Attachment::Plain),
             network_extra: "guest = '10.77.0.2/24'\ngateway = '10.77.0.1'\n\
                  external = ['10.9.0.150', '2001:db8:a::150']\nforward = ['all']\n",
-            ..Setup::on(store)
+            ..Setup::default()
         }
     }
 
@@ -105,8 +122,7 @@ impl Setup {
         Setup {
             guest: GuestKind::Pc(""),
             guest_extra: "cpus = 2\n",
-            cluster_extra: "[checkpoint]\nsql_blocks = false\n",
-            ..Setup::floating(StoreKind::BuiltIn)
+            ..Setup::floating()
         }
     }
 
@@ -120,11 +136,16 @@ impl Setup {
         }
     }
 
-    /// The same with Debian as the guest.
-    pub fn debian_on(store: StoreKind) -> Setup {
+    /// The usual cluster with Debian as the guest.
+    pub fn debian() -> Setup {
         Setup {
             guest: GuestKind::Debian,
-            ..Setup::on(store)
+            ..Setup::default()
         }
+    }
+
+    /// The same cluster with another store.
+    pub fn with_store(self, store: StoreKind) -> Setup {
+        Setup { store, ..self }
     }
 }

@@ -16,7 +16,7 @@ use super::index::{self, Record, Runs};
 use crate::checkpoint::load::take_all;
 use crate::checkpoint::{LoadError, has_contents};
 
-/// Blocks between two words about the progress, and in one run of the index. An interruption costs at most so many: 64 MiB.
+/// Blocks between two words about the progress, and in one run of the index. A crash costs at most so many: 64 MiB.
 const STAGE_BLOCKS: usize = 16 * 1024;
 
 /// A checkpoint to be loaded.
@@ -80,19 +80,24 @@ impl<'a> Fetching<'a> {
         source: impl Source<Error = LogError>,
         is_resumable: bool,
     ) -> Result<(), LoadError> {
-        take_all(source, self.wanted.index, |page| {
+        let mut unsaved = None;
+        let taken = take_all(source, self.wanted.index, |page| {
             self.put(&page)?;
-            if !is_resumable {
-                self.so_far.copy.write_back_piece();
-            }
             match page.last() {
-                Some((last, _)) if is_resumable && self.is_due() => self.save((last.space, last.number)),
-                _ if self.is_due() => self.write_run(),
-                _ => Ok(()),
+                Some((last, _)) if is_resumable => unsaved = Some((last.space, last.number)),
+                _ => _ = self.so_far.copy.write_back_piece(),
+            }
+            match unsaved.take_if(|_| self.is_due()) {
+                Some(last) => self.save(last),
+                None if self.is_due() => self.write_run(),
+                None => Ok(()),
             }
             .map_err(LoadError::Copy)
         })
-        .await
+        .await;
+        // The source also ends when its checkpoint is removed. If that comes sooner than a stage, no attempt would get further than the last.
+        let saved = unsaved.map_or(Ok(()), |last| self.save(last));
+        taken.and(saved.map_err(LoadError::Copy))
     }
 
     /// `blocks` follow those before.
@@ -138,7 +143,7 @@ impl<'a> Fetching<'a> {
     }
 
     /// Lets a later fetch go on after the block `last`.
-    pub(super) fn save(&mut self, last: (i64, i64)) -> io::Result<()> {
+    fn save(&mut self, last: (i64, i64)) -> io::Result<()> {
         self.write_run()?;
         let (Fetched { copy, runs, .. }, &Wanted { index, digest, .. }) = (&self.so_far, self.wanted);
         let (id, runs) = (copy.id.clone(), runs.names());

@@ -142,7 +142,6 @@ async fn a_fetch_goes_on_where_it_has_stopped_also_for_a_later_checkpoint() {
     let mut to = fetching::Fetching::new(copy, &wanted, Runs::default(), Default::default());
     let places = blocks.iter().map(|it| it.place);
     to.take(Picked(At(&site.store, index), places), true).await.unwrap();
-    to.save((0, 999)).unwrap();
     drop(to);
     let mut node = site.start(&site.store).await.unwrap();
     assert_eq!((all_of(&mut node), &node.copy.id), (state, &id));

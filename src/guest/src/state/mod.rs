@@ -265,7 +265,9 @@ impl Guest {
             has_new_author: (1..self.cluster_state.marks().incarnation(entry.author)).contains(&author),
             is_cutover: outcome.turns.contains(&ClusterEvent::Switched),
         };
+        let in_repeats = self.restart;
         self.supervise(moment, &mut inputs);
+        self.restart = in_repeats.or(self.restart);
         if self.machine.options().aware {
             inputs.push(told(entry, self.machine.time(), &self.cluster_state));
         }

@@ -84,10 +84,12 @@ impl Guest {
 
     /// Runs the repeats that are left before the `next` entry.
     pub(super) fn repeat_until(&mut self, next: &Entry) -> Option<Outcome> {
-        let mut all = None;
+        let (mut all, mut restart) = (None, None);
         while self.has_repeat_before(next) {
             all = Some(self.repeat(Care::Usual, &mut |_| {}).after(all));
+            restart = restart.or(self.restart);
         }
+        self.restart = restart;
         assert_eq!(
             std::mem::take(&mut self.repeats),
             self.cluster_state.repeats_before(next),

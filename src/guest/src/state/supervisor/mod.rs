@@ -270,7 +270,7 @@ impl Guest {
         self.supervisor.view(&self.machine)
     }
 
-    /// Why the supervisor has reset the machine in the last entry, if it has.
+    /// Why the supervisor has reset the machine in the last entry or the repeats that ran with it, if it has.
     #[must_use]
     pub fn restart(&self) -> Option<Restart> {
         self.restart

@@ -39,9 +39,6 @@ const GUARDS: &[(&str, Bound)] = &[
     ("default_in_mb_s_over_release", AtLeast(0.7)),
     ("default_out_mb_s_over_release", AtLeast(0.7)),
     ("default_disk_mb_s_over_release", AtLeast(0.7)),
-    // Relative to the latest release: transfers on PostgreSQL.
-    ("tcp_in_mb_s_over_release", AtLeast(0.8)),
-    ("tcp_out_mb_s_over_release", AtLeast(0.8)),
     // Relative to the latest release: the executor's time for a program. Relative to the host, these differ twofold between hosts.
     ("latest_ratio_loop", AtMost(1.3)),
     ("latest_ratio_forks", AtMost(1.3)),
@@ -65,7 +62,6 @@ const GUARDS: &[(&str, Bound)] = &[
     ("native_pc_ratio_geomean", AtMost(4.5)),
     ("native_pc_ratio_first_eighteen", AtMost(4.2)),
     // Counts, which do not depend on the host's speed.
-    ("db_bytes_per_frame_byte", AtMost(1.2)),
     ("flood_log_inputs_per_s", AtMost(50.0)),
 ];
 

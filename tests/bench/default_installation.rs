@@ -10,14 +10,14 @@ use harness::lab::guests::in_default_guest;
 use harness::lab::{GuestKind, Lab, Setup, StoreKind, debian_on, python};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use quorate_demo::client::{Conversation, Pace};
 use quorate_demo::debian::{Boot, Debian};
 use quorate_demo::topology::switch::FLOATING;
 use tempfile::TempDir;
 
 use crate::over_release::{self, Program};
-use crate::qemu::PC_V3;
-use crate::services::{GUEST, beside_qemu_with, search_p50_ms};
-use crate::throughput::{BYTES, CUBIC, SINKS, SOURCES, at, listen, pull, push};
+use crate::services::{GUEST, beside_qemu, search_p50_ms};
+use crate::transfers::{BYTES, SINKS, SOURCES, at, listen, pull, push};
 use crate::{Figures, apart};
 
 pub const BOARD: &str = "pc-x86-64";
@@ -115,13 +115,13 @@ fn start_echo() {
 /// The host with all roles loses its power, and comes back. Returns a streaming client's longest silence.
 fn power_gap(lab: &mut Lab) -> Duration {
     let host = lab.gather_roles();
-    let conversation = lab.converse();
+    let conversation = Conversation::start(lab.guest(7), 256, Pace::Every(Duration::from_millis(5))).unwrap();
     std::thread::sleep(BEFORE);
     let struck = Instant::now();
     lab.power_off(host);
-    (0..3).for_each(|_| lab.goes_on(&conversation));
-    let transcript = conversation.finish();
-    assert_eq!((transcript.broken.as_deref(), transcript.bytes_lost()), (None, 0));
+    let enough = conversation.echoes() + 300;
+    lab.wait("the conversation to go on", || conversation.echoes() > enough);
+    let transcript = harness::echo::assert_whole(conversation);
     lab.power_on(host);
     lab.cluster.wait_members().unwrap();
     lab.wait_answering();
@@ -142,7 +142,7 @@ pub fn measure(figures: &mut Figures) {
         over_release::measure(round, |side, program| cluster(side, built_in, program));
         apart(|| cluster(round, postgres, None));
         let parts = debian_on(BOARD).parts(Boot::Services);
-        apart(|| beside_qemu_with(PC_V3, &parts, || measure_network(round, "pc_qemu", GUEST)));
+        apart(|| beside_qemu(&parts, || measure_network(round, "pc_qemu", GUEST)));
         for (figure, unit) in [("ldap", "p50_ms"), ("in", "mb_s"), ("out", "mb_s"), ("disk", "mb_s")] {
             for peer in ["postgres", "qemu"] {
                 let of = |side: &str| round.get(&format!("{side}_{figure}_{unit}"));
@@ -159,7 +159,7 @@ fn measure_network(round: &mut Figures, side: &str, guest: Ipv4Addr) {
     listen(guest, TRANSFERS, TRANSFERS);
     let [mut into, mut out] = [Duration::ZERO; 2];
     for number in 0..TRANSFERS {
-        into += push(at(guest, SINKS + number), CUBIC, BYTES);
+        into += push(at(guest, SINKS + number));
         out += pull(at(guest, SOURCES + number));
     }
     for (way, time) in [("in", into), ("out", out)] {

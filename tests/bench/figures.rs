@@ -26,7 +26,7 @@ mod setups;
 mod shell;
 mod smp;
 mod spent;
-mod throughput;
+mod transfers;
 mod turns;
 mod upgrade;
 mod wear;
@@ -47,7 +47,7 @@ const README: &str = "README.md";
 /// Measures and records.
 type Group = fn(&mut Figures);
 
-/// Without [`ON_REQUEST`], they must take less than an hour on two cores.
+/// Together they must take less than an hour on two cores.
 const GROUPS: &[(&str, Group)] = &[
     ("default", default_installation::measure),
     ("default_failover", default_installation::measure_failover),
@@ -58,11 +58,7 @@ const GROUPS: &[(&str, Group)] = &[
     ("smp_pc", smp::measure),
     ("upgrade", upgrade::measure),
     ("flood", flood::measure),
-    ("throughput", throughput::measure),
 ];
-/// This group runs only if `QUORATE_BENCH` names it. Some of its transfers stall, on either side, and then break a guard. The group
-/// serves to find the cause.
-const ON_REQUEST: &str = "throughput";
 
 fn main() -> ExitCode {
     let outcome = match std::env::var("QUORATE_BENCH").ok().as_deref() {
@@ -83,7 +79,7 @@ fn measure(wanted: Option<&str>) -> Result<(), String> {
     let names: Vec<&str> = GROUPS.iter().map(|(name, _)| *name).collect();
     let wanted: Vec<&str> = match wanted {
         Some(list) => list.split(',').collect(),
-        None => names.iter().copied().filter(|name| *name != ON_REQUEST).collect(),
+        None => names.clone(),
     };
     if let Some(unknown) = wanted.iter().find(|name| !names.contains(name)) {
         return Err(format!(

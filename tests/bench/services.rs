@@ -1,15 +1,16 @@
 //! A client of the Debian guest's directory, and the same guest on plain QEMU.
 
 use std::net::Ipv4Addr;
-use std::process::{Child, Command};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use harness::lab::{debian, ip, python};
-use quorate_demo::debian::{Boot, Parts};
-use quorate_demo::topology::{TAP, Topology, inside, isolate, node, spawn, uplink_address};
+use harness::process::Running;
+use quorate_demo::debian::Parts;
+use quorate_demo::topology::{TAP, Topology, inside, isolate, node, uplink_address};
 use quorate_demo::transactions::Client;
 
-use crate::qemu::{ARM64, Model, Qemu};
+use crate::qemu;
 
 /// A client that only searches.
 const SEARCH: &str = include_str!("search.py");
@@ -57,12 +58,7 @@ pub fn search_p50_ms(host: Ipv4Addr) -> f64 {
 
 /// What `measure` finds while the same guest runs on plain QEMU, at the address [`GUEST`]: the same way through router and TAP,
 /// no translation.
-pub fn beside_qemu<T>(measure: impl FnOnce() -> T) -> T {
-    beside_qemu_with(ARM64, &debian().parts(Boot::Services), measure)
-}
-
-/// The same with the guest of another board.
-pub fn beside_qemu_with<T>(model: Model, parts: &Parts, measure: impl FnOnce() -> T) -> T {
+pub fn beside_qemu<T>(parts: &Parts, measure: impl FnOnce() -> T) -> T {
     isolate().expect("the benchmarks need root");
     let _topology = Topology::build(1).expect("the benchmarks need root");
     let (via, gateway) = (uplink_address(0).to_string(), format!("{GATEWAY}/24"));
@@ -70,20 +66,10 @@ pub fn beside_qemu_with<T>(model: Model, parts: &Parts, measure: impl FnOnce() -
     ip(&node(0), &["addr", "add", &gateway, "dev", TAP]);
     let mut dnsmasq = Command::new("/usr/sbin/dnsmasq");
     dnsmasq.args(DHCP).args(["--interface", TAP]);
-    let _dhcp = Stopped(spawn(&node(0), &mut dnsmasq).expect("dnsmasq is installed"));
-    let mut qemu = Qemu::start(model, parts);
-    qemu.terminal.wait("quorate: boot complete");
+    let _dhcp = Running::on(&node(0), &mut dnsmasq);
+    let (_qemu, mut terminal) = Running::at_terminal(&node(0), &mut qemu::command(parts));
+    terminal.wait("quorate: boot complete");
     let reached = inside("client", || std::net::TcpStream::connect((GUEST, 389)));
     drop(reached.expect("the guest answers through router and TAP"));
     measure()
-}
-
-/// A process that is killed when dropped.
-pub struct Stopped(pub Child);
-
-impl Drop for Stopped {
-    fn drop(&mut self) {
-        let _ = self.0.kill(); // ended already: as wanted
-        let _ = self.0.wait();
-    }
 }

@@ -16,7 +16,7 @@ use tempfile::TempDir;
 
 use super::{CONNECTIONS, Served};
 use crate::default_installation::{BOARD, Booted, finish, start};
-use crate::services::{GUEST, Stopped};
+use crate::services::GUEST;
 use crate::spent::Spent;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -41,7 +41,7 @@ pub struct Guests {
 
 enum Machine {
     /// It has a copy of the data.
-    Host(TempDir, Option<Stopped>),
+    Host(TempDir, Option<harness::process::Running>),
     Cluster(Box<Lab>),
 }
 
@@ -119,7 +119,7 @@ impl Running {
                 .stdin(Stdio::null())
                 .stdout(Stdio::null())
                 .stderr(Stdio::null());
-            *server = Some(Stopped(spawn(&node(0), &mut command).unwrap()));
+            *server = Some(harness::process::Running::on(&node(0), &mut command));
         } else {
             self.run_in_guest(&format!(
                 "/mnt/work {name} >/tmp/server.log 2>&1 </dev/null & echo $! >/tmp/server"

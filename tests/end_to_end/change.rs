@@ -8,7 +8,7 @@ use harness::by_seed;
 use harness::lab::{GuestKind, Lab, Setup, TIMEOUT, guest};
 use harness::terminal::Terminal;
 use quorate_demo::client::{connect, get};
-use quorate_demo::topology::{SECOND_TAP, node, output};
+use quorate_demo::topology::{SECOND_TAP, node};
 use quorate_guest::settings::Config;
 
 use crate::checkpoints::OFTEN;
@@ -156,8 +156,7 @@ fn linux_gets_a_disk_and_a_nic() {
     .to_string();
     lab.prints(0, &["replay", "--disk", &last, "--out", out.to_str().unwrap()]);
     assert!(fs::read(out).unwrap()[4095 * 512..].starts_with(b"grown\n"));
-    let done = output(&node(0), &mut lab.quorate(0, &["replay", "--to", &before])).unwrap();
-    assert!(done.status.success(), "{done:?}");
+    lab.prints(0, &["replay", "--to", &before]);
 
     // Now the log names them, so a file that lacks a disk does not stop its node, and nobody loses the disk by it.
     lab.edit(0, "cluster.toml", |text| {
@@ -209,9 +208,7 @@ fn of_two_changes_at_once_each_command_says_what_became_of_its_own() {
     };
     let start = |index, words: &[&str]| lab.quorate(index, words).spawn().unwrap();
     let shown = || {
-        lab.wait("the settings", || {
-            lab.quorate(0, &["config", "show"]).output().unwrap().status.success()
-        });
+        lab.wait("the settings", || lab.says(0, &["config", "show"]).0 == 0);
         serde_json::from_str::<serde_json::Value>(&lab.prints(0, &["config", "show", "--json"])).unwrap()["settings"]
             .take()
     };

@@ -3,19 +3,11 @@
 use harness::lab::{Lab, Setup, guest};
 use quorate_demo::transactions::Client;
 
-/// A checkpoint a second; few are kept.
+/// A checkpoint a second; few are kept. Each is gone before a node could load that of a Linux.
 pub const OFTEN: &str = "\n[checkpoint]\nevery_s = 1\nkeep = 2\nkeep_s = 0\n";
 
 /// The same, and nobody is ever taken off the list of members.
 const OFTEN_AND_FIXED: &str = "\n[checkpoint]\nevery_s = 1\nkeep = 2\nkeep_s = 0\n\n[detect]\nenabled = false\n";
-
-/// Debian, with these.
-pub fn debian_stored_often() -> Setup {
-    Setup {
-        cluster_extra: OFTEN,
-        ..Setup::debian()
-    }
-}
 
 /// The directory's client.
 pub fn directory_client() -> Client {
@@ -45,7 +37,7 @@ pub fn goes_on(lab: &Lab, client: &Client, more: usize) {
 
 #[test]
 fn one_node_and_then_all_come_back_from_checkpoints_under_load() {
-    let Some(mut lab) = Lab::start(&debian_stored_often()) else {
+    let Some(mut lab) = Lab::start(&Setup::debian()) else {
         return;
     };
     let client = directory_client();

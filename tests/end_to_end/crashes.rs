@@ -14,7 +14,7 @@ use crate::evict::DIVERGENCE;
 
 /// Each node crashes on `a` always, on `f` in its first process, and on its own number.
 fn start(nodes: usize) -> Option<(Lab, TempDir)> {
-    let lines = "export LD_CRASH_ON=a${node##*node}\n[ -e \"$node/has-run\" ] || LD_CRASH_ON=f$LD_CRASH_ON\ntouch \"$node/has-run\"";
+    let lines = "export LD_CRASH_ON=a${node##*node}\n[ -e \"$node/has-run\" ] || LD_CRASH_ON=f$LD_CRASH_ON\n[ $1 != run ] || touch \"$node/has-run\"";
     start_preloaded(
         Setup {
             nodes,

@@ -7,7 +7,7 @@ use std::process::Stdio;
 use harness::echo::assert_whole;
 use harness::lab::{Lab, Setup};
 use netbridge::LinkWatch;
-use quorate_demo::topology::{self, ANNOUNCE, TAP, inside, node, remove_tap, route_guest};
+use quorate_demo::topology::{ANNOUNCE, TAP, inside, node, remove_tap, route_guest};
 use quorate_protocol::replica::Readiness;
 
 pub const METRICS: &str = "\n[metrics]\nlisten = \"127.0.0.1:9464\"\n";
@@ -49,8 +49,8 @@ fn a_drained_node_hands_over_and_comes_back() {
 
     let said = lab.prints(victim, &["node", "drain"]);
     assert!(said.contains("is drained until"), "{said}");
-    let checked = topology::output(&node(victim), &mut lab.quorate(victim, &["check", "--json"])).unwrap();
-    assert!(String::from_utf8_lossy(&checked.stdout).contains("run `quorate node undrain`"));
+    let (_, checked) = lab.says(victim, &["check", "--json"]);
+    assert!(checked.contains("run `quorate node undrain`"));
     assert_eq!(page(victim, "/readyz"), (503, "drained\n".to_owned()));
     assert_eq!(page(victim, "/livez").0, 200);
     assert!(!announced(victim));
@@ -104,9 +104,7 @@ fn one_of_two_drains_at_once_warns() {
 fn the_last_node_that_serves_is_not_drained_by_mistake() {
     let one = Setup { nodes: 1, ..setup() };
     let Some(lab) = Lab::start(&one) else { return };
-    let refused = lab.quorate(0, &["node", "drain"]).output().unwrap();
-    let said = String::from_utf8_lossy(&refused.stderr);
-    assert!(refused.status.code() == Some(75) && said.contains("--force"), "{said}");
+    lab.fails(0, &["node", "drain"], 75, "--force");
     assert!(announced(0));
     lab.prints(0, &["node", "drain", "--force"]);
     assert!(!announced(0));

@@ -10,7 +10,7 @@ use harness::lab::guests::in_default_guest;
 use harness::lab::{Setup, StoreKind};
 use harness::shell::sh;
 use harness::webhook::{Webhook, events};
-use quorate_demo::topology::{PEERS, inside, node, output};
+use quorate_demo::topology::{PEERS, inside, node};
 use serde_json::Value;
 
 /// It tries to be a header, the end of a mail, JSON, a mention, a command and a colour.
@@ -33,11 +33,7 @@ fn webhook() -> Webhook {
 }
 
 fn on_host(lab: &Lab, host: usize, words: &str) -> (i32, String) {
-    let ended = output(&node(host), &mut lab.quorate(host, &Vec::from_iter(words.split(' ')))).unwrap();
-    (
-        ended.status.code().unwrap(),
-        String::from_utf8([ended.stdout, ended.stderr].concat()).unwrap(),
-    )
+    lab.says(host, &Vec::from_iter(words.split(' ')))
 }
 
 fn a_lost_host_is_told_and_remembered(setup: &Setup) {
@@ -181,13 +177,7 @@ fn text_stays_text_for_each_kind_of_target() {
     assert_eq!(lab.prints(0, &["notify", "test"]).matches("sent").count(), 24);
     lab.prints(1, &["notify", "add", "busy", "--webhook", &hook.url("busy")]);
     let requests = hook.posted("busy").len();
-    assert!(
-        !lab.quorate(1, &["backup", &format!("/proc/{ODD}")])
-            .output()
-            .unwrap()
-            .status
-            .success()
-    );
+    assert_ne!(lab.says(1, &["backup", &format!("/proc/{ODD}")]).0, 0);
     let (told, find) = (files.path().join("told"), |format| {
         hook.posted(format).into_iter().find(|it| it.body.contains("Bcc"))
     });

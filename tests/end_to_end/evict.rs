@@ -7,14 +7,14 @@ use harness::echo::assert_whole;
 use harness::flip::flip_bits;
 use harness::lab::{Lab, Setup, StoreKind};
 
-use crate::checkpoints::{debian_stored_often, directory_client, ended_well, goes_on};
+use crate::checkpoints::{directory_client, ended_well, goes_on};
 
 /// Exit code of a node whose state differs.
 pub const DIVERGENCE: i32 = 70;
 
 #[test]
 fn a_node_with_wrong_memory_is_put_out() {
-    let Some(mut lab) = Lab::start(&debian_stored_often()) else {
+    let Some(mut lab) = Lab::start(&Setup::debian()) else {
         return;
     };
     let client = directory_client();
@@ -47,7 +47,7 @@ fn a_node_with_wrong_memory_is_put_out() {
 /// With one node down, nobody can say which of the other two is wrong: both compute their states again, by themselves.
 #[test]
 fn one_node_down_and_wrong_memory_need_no_person() {
-    let Some(mut lab) = Lab::start(&debian_stored_often()) else {
+    let Some(mut lab) = Lab::start(&Setup::debian()) else {
         return;
     };
     let client = directory_client();

@@ -89,7 +89,7 @@ fn what_the_client_has_is_not_repeated() {
     let conversation = Conversation::start(guest(7), 256, Pace::Every(Duration::from_millis(5))).unwrap();
     // Nobody would repeat what is older than a second.
     lab.wait("400 echoes", || conversation.echoes() >= 400);
-    lab.cluster.kill(victim);
+    lab.cluster.kill_node(victim);
     let has_repeated = |index| lab.cluster.status(index).is_some_and(|it| it.edge.repeated > 0);
     lab.wait("the repetition", || lab.cluster.running().into_iter().all(has_repeated));
     lab.goes_on(&conversation);

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use harness::lab::{Lab, Setup, StoreKind, guest};
 use harness::shell::sh;
-use quorate_demo::topology::{node, output};
 
 use harness::bulk;
 
@@ -18,11 +17,8 @@ fn unknown_sources_are_refused_before_the_database_is_full() {
         return;
     };
     let entry = lab.cluster.router.route().node.unwrap();
-    let checked = output(&node(entry), &mut lab.quorate(entry, &["check"])).unwrap();
-    assert!(
-        harness::shell::unwrapped(&String::from_utf8_lossy(&checked.stdout)).contains("remove `every_s = 0`"),
-        "{checked:?}"
-    );
+    let (_, checked) = lab.says(entry, &["check"]);
+    assert!(checked.contains("remove `every_s = 0`"), "{checked}");
     let conversation = lab.converse();
     bulk::echo(guest(7), &bulk::payload(3_000_000)).unwrap();
     lab.wait("strangers to be refused", || {
@@ -46,13 +42,7 @@ fn a_backup_makes_room_on_a_full_disk_and_keeps_the_only_one() {
     let path = disk.path().to_str().unwrap();
     sh(&format!("mount -t tmpfs -o size=16m backups {path}"));
     let count = || lab.prints(0, &["backup", "verify", path]).matches("sound").count();
-    let backs_up = |keep| {
-        lab.quorate(0, &["backup", path, "--keep", keep])
-            .output()
-            .unwrap()
-            .status
-            .success()
-    };
+    let backs_up = |keep| lab.says(0, &["backup", path, "--keep", keep]).0 == 0;
     // A backup has the journal since the last checkpoint.
     lab.wait("a large backup", || {
         bulk::echo(guest(7), &bulk::payload(600_000)).unwrap();

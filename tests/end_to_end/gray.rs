@@ -13,7 +13,7 @@ use harness::lab::lan::nft;
 use harness::lab::{Lab, Setup};
 use harness::shell::{printed, sh};
 use quorate_demo::topology::switch::{FLOATING, FLOATING_IPV6};
-use quorate_demo::topology::{PEERS, inside, node, output, peer_address};
+use quorate_demo::topology::{PEERS, inside, node, peer_address};
 
 /// A thread cannot leave a cluster's namespaces again.
 fn with_lab(test: impl FnOnce(&mut Lab) + Send) {
@@ -43,12 +43,7 @@ fn table(faults: &[Fault], roles: &[Role], lasts: Duration) {
 }
 
 fn checked(lab: &Lab, host: usize) -> String {
-    String::from_utf8(
-        output(&node(host), &mut lab.quorate(host, &["check", "--json"]))
-            .unwrap()
-            .stdout,
-    )
-    .unwrap()
+    lab.says(host, &["check", "--json"]).1
 }
 
 #[test]
@@ -125,8 +120,8 @@ fn a_slow_or_far_voter_carries_a_failover_and_one_that_could_not_counts_against_
                         .contains(&format!("the disk is slow on {}", node(slow)))
                 );
             }
-            let drained = lab.quorate((slow + 1) % 3, &["node", "drain"]).output().unwrap();
-            assert!(String::from_utf8_lossy(&drained.stderr).contains("do not stop this host"));
+            let (_, drained) = lab.says((slow + 1) % 3, &["node", "drain"]);
+            assert!(drained.contains("do not stop this host"));
         });
     });
 }
@@ -160,13 +155,8 @@ fn a_wrong_clock_and_a_rival_for_the_address_are_named_and_the_time_stays() {
         });
         assert!(checked(lab, other).contains(&format!("clock on {}", node(wrong))));
         assert!(!lab.names(wrong, other, "clock"));
-        let told = output(
-            &node(other),
-            &mut lab.quorate(other, &["log", "tail", "-n", "2000", "--json"]),
-        )
-        .unwrap();
-        assert!(told.status.success());
-        for before in String::from_utf8_lossy(&told.stdout).rsplit(" ns ahead").skip(1) {
+        let told = lab.prints(other, &["log", "tail", "-n", "2000", "--json"]);
+        for before in told.rsplit(" ns ahead").skip(1) {
             let ahead_ns: i64 = before.rsplit([' ', '"']).next().unwrap().parse().unwrap();
             assert!(ahead_ns.abs() < 60_000_000_000, "{ahead_ns}");
         }
@@ -211,12 +201,7 @@ fn a_guest_with_only_ipv6_is_probed_and_drilled() {
     lab.wait_answering_at((FLOATING_IPV6, 80).into());
     lab.wait_reached();
     let conversation = stream((FLOATING_IPV6, 7));
-    lab.wait("a drill", || {
-        output(&node(0), &mut lab.quorate(0, &["drill"]))
-            .unwrap()
-            .status
-            .success()
-    });
+    lab.wait("a drill", || lab.says(0, &["drill"]).0 == 0);
     let speaker = lab.speaker();
     let rule = format!("oifname \"p{speaker}\" ip6 daddr {FLOATING_IPV6} drop;");
     nft(

@@ -3,8 +3,6 @@
 use harness::lab::{GuestKind, Lab, Setup, TIMEOUT};
 use harness::terminal::Terminal;
 
-use crate::checkpoints::OFTEN;
-
 /// The size of the region of pluggable memory. No other mapping of a node is so large.
 const REGION_KIB: u64 = (4096 - 512) << 10;
 
@@ -34,7 +32,6 @@ fn linux_grows_loses_a_node_and_shrinks() {
     let setup = Setup {
         guest: GuestKind::Shell,
         guest_extra: "ram_max_mb = 4096\naware = true\n",
-        cluster_extra: OFTEN,
         ..Setup::default()
     };
     let Some(mut lab) = Lab::start(&setup) else { return };

@@ -165,7 +165,8 @@ fn memberships(lab: &Lab, by: usize) -> Vec<String> {
 fn a_fixed_set_of_nodes() {
     let setup = Setup {
         egress: "all",
-        cluster_extra: "\n[detect]\nenabled = false\n",
+        // Without checkpoints, the log keeps its first entries.
+        cluster_extra: "\n[detect]\nenabled = false\n[checkpoint]\nevery_s = 0\nsql_blocks = true\n",
         ..Setup::default()
     };
     let Some(mut lab) = Lab::start(&setup) else { return };

@@ -1,8 +1,9 @@
 //! The guest is stopped and started, and its disks leave for QEMU.
 
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use harness::lab::{GuestKind, Lab, Setup, TIMEOUT, debian_on};
+use harness::process::Running;
 use harness::shell::output;
 use harness::terminal::Terminal;
 
@@ -41,21 +42,15 @@ fn qemu_boots_an_exported_disk_and_finds_what_the_guest_wrote() {
     tool("check test-disk0.qcow2");
     tool("compare test-disk0.qcow2 test-disk0.raw");
 
-    let mut qemu = Command::new("timeout")
-        .args("300 qemu-system-x86_64 -m 512 -nodefaults -display none -serial stdio".split(' '))
-        .args(["-drive", "file=test-disk0.qcow2,if=virtio"])
-        .current_dir(&directory)
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .spawn()
-        .unwrap();
-    let mut theirs = Terminal::new(qemu.stdin.take().unwrap(), qemu.stdout.take().unwrap());
+    let mut command = Command::new("qemu-system-x86_64");
+    command.args("-m 512 -nodefaults -display none -serial stdio -drive file=test-disk0.qcow2,if=virtio".split(' '));
+    let (mut qemu, mut theirs) = Running::at_terminal("client", command.current_dir(&directory));
     theirs.wait_for("quorate# ", 5 * TIMEOUT);
     theirs.type_in(&format!(
         "dd if=/dev/vda skip={last} | head -c 8; busybox poweroff -f\r"
     ));
     theirs.wait("farewell");
-    assert!(qemu.wait().unwrap().success());
+    assert!(qemu.0.wait().unwrap().success());
 
     assert_eq!(lab.prints(0, &["guest", "start"]), "the guest is running\n");
     assert_eq!(lab.json(0, "list")[0]["guest"], "running");

@@ -1,40 +1,29 @@
 //! `quorate db move` under a running guest.
 
-use std::process::{Child, Stdio};
+use std::process::Stdio;
 use std::time::Duration;
 
 use harness::by_seed;
 use harness::lab::{Lab, Setup, StoreKind};
 use harness::postgres::{Options, Postgres};
+use harness::process::Running;
 use quorate_demo::client::Conversation;
-use quorate_demo::topology::{PEERS, node, spawn};
+use quorate_demo::topology::{PEERS, node};
 use quorate_guest::settings::{Config, Moves};
 use quorate_protocol::log::{Lease, Log, NodeId};
 use quorate_store::etcd::status::spare;
 use quorate_store::{AnyLog, Missing};
 
-/// `quorate store` on a host; killed when dropped.
-struct Member(Child);
-
-impl Member {
-    fn start(lab: &Lab, index: usize) -> Member {
-        let mut command = lab.quorate(index, &["store", "--parent", &std::process::id().to_string()]);
-        Member(spawn(&node(index), command.stderr(Stdio::null())).unwrap())
-    }
-}
-
-impl Drop for Member {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
+fn start_member(lab: &Lab, index: usize) -> Running {
+    let mut command = lab.quorate(index, &["store", "--parent", &std::process::id().to_string()]);
+    Running::on(&node(index), command.stderr(Stdio::null()))
 }
 
 /// An attempt on one host gets as far as its member. Another host must not begin a second store beside that.
-fn move_to_built_in(lab: &Lab) -> Vec<Member> {
+fn move_to_built_in(lab: &Lab) -> Vec<Running> {
     let hurried = ["db", "move", "built-in", "--timeout", "3"];
     lab.fails(0, &hurried, 75, "member of the new store does not answer");
-    let mut members = vec![Member::start(lab, 0)];
+    let mut members = vec![start_member(lab, 0)];
     lab.wait("the member", || {
         lab.cluster.node_directory(0).join("test.store").exists()
     });
@@ -43,7 +32,7 @@ fn move_to_built_in(lab: &Lab) -> Vec<Member> {
     assert!(lab.prints(0, &hurried[..3]).contains("on one host alone"));
     for index in 0..3 {
         lab.prints(index, &["db", "move", "--finish"]);
-        members.extend((index > 0).then(|| Member::start(lab, index)));
+        members.extend((index > 0).then(|| start_member(lab, index)));
     }
     members
 }

@@ -1,11 +1,13 @@
 //! What an operator does on a running cluster: consoles, captures, the log, digests, resets.
 
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 
 use harness::by_seed;
 use harness::lab::{Lab, Setup, StoreKind, guest};
+use harness::process::Running;
 use harness::terminal::Terminal;
+use quorate_demo::topology::node;
 use quorate_node::admin::{AdminError, Client};
 use quorate_protocol::log::Button;
 
@@ -13,7 +15,7 @@ use harness::bulk;
 
 /// `quorate console` with open ends; killed when dropped.
 struct Console {
-    process: Child,
+    _process: Running,
     terminal: Terminal,
 }
 
@@ -23,16 +25,8 @@ impl Console {
     }
 
     fn of(mut command: Command) -> Console {
-        let mut process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-        let terminal = Terminal::new(process.stdin.take().unwrap(), process.stdout.take().unwrap());
-        Console { process, terminal }
-    }
-}
-
-impl Drop for Console {
-    fn drop(&mut self) {
-        let _ = self.process.kill(); // ended already: as wanted
-        let _ = self.process.wait();
+        let (_process, terminal) = Running::at_terminal(&node(0), &mut command);
+        Console { _process, terminal }
     }
 }
 

@@ -7,7 +7,7 @@ use harness::lab::{GuestKind, Lab, Setup};
 use harness::shell::{printed, sh};
 use quorate_demo::client::Conversation;
 use quorate_demo::topology::switch::{BRIDGE, FLOATING, FLOATING_IPV6};
-use quorate_demo::topology::{EXTERNAL, PEERS, PREFIX, TAP, UPLINK, node, output};
+use quorate_demo::topology::{EXTERNAL, PEERS, PREFIX, TAP, UPLINK, node};
 use quorate_protocol::replica::Readiness;
 
 use crate::networks::{FALLBACK, udp_echo, udp_echo_of};
@@ -33,12 +33,8 @@ fn speaker_gives_up(lab: &Lab, conversation: &Conversation, hop: &str, strike: i
         let line = format!("Clients cannot reach node {}: ", node(speaker));
         assert!(lab.prints(index, &["status"]).contains(&line));
     }
-    let checked = output(&node(speaker), &mut lab.quorate(speaker, &["check"])).unwrap();
-    let said = harness::shell::unwrapped(&String::from_utf8_lossy(&checked.stdout));
-    assert!(
-        !checked.status.success() && said.contains("clients cannot reach"),
-        "{said}"
-    );
+    let (code, said) = lab.says(speaker, &["check"]);
+    assert!(code != 0 && said.contains("clients cannot reach"), "{said}");
     speaker
 }
 
@@ -204,8 +200,7 @@ fn with_anycast_the_firewall_is_passed_by_and_a_host_that_passes_nothing_on_lose
     });
     drop(services);
     lab.wait("`check` to miss the service", || {
-        let checked = output(&node(0), &mut lab.quorate(0, &["check", "--json"])).unwrap();
-        String::from_utf8_lossy(&checked.stdout).contains("sends no probes")
+        lab.says(0, &["check", "--json"]).1.contains("sends no probes")
     });
     lab.assert_survived(conversation);
 }

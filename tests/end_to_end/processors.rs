@@ -3,8 +3,6 @@
 use harness::lab::{GuestKind, Lab, Setup, TIMEOUT};
 use harness::terminal::Terminal;
 
-use crate::checkpoints::OFTEN;
-
 /// The numbers of seccomp filters of the threads with that name.
 fn filters(pid: u32, name: &str) -> Vec<String> {
     let tasks = std::fs::read_dir(format!("/proc/{pid}/task")).unwrap();
@@ -24,7 +22,6 @@ fn linux_gets_processors_and_loses_a_node() {
     let setup = Setup {
         guest: GuestKind::Shell,
         guest_extra: "cpus_max = 3\nram_max_mb = 1024\n",
-        cluster_extra: OFTEN,
         ..Setup::default()
     };
     let Some(mut lab) = Lab::start(&setup) else { return };
@@ -37,8 +34,7 @@ fn linux_gets_processors_and_loses_a_node() {
         vec![filters(pid, "executor").remove(0); helpers]
     );
 
-    let refused = lab.quorate(0, &["guest", "set", "--cpus", "4"]).output().unwrap();
-    assert_eq!(refused.status.code(), Some(64), "{refused:?}");
+    assert_eq!(lab.says(0, &["guest", "set", "--cpus", "4"]).0, 64);
     let said = lab.prints(0, &["guest", "set", "--cpus", "3", "--ram", "640M", "--force"]);
     assert_eq!(said, "the guest has 640 MiB\nthe guest has 3 vCPUs\n");
     assert!(lab.prints(0, &["status"]).contains("3 of at most 3"));
@@ -65,7 +61,6 @@ fn a_pc_gets_processors_and_memory_and_gives_them_back() {
     let setup = Setup {
         guest: GuestKind::PcShell,
         guest_extra: "cpus_max = 3\nram_max_mb = '64G'\n",
-        cluster_extra: OFTEN,
         ..Setup::default()
     };
     let Some(mut lab) = Lab::start(&setup) else { return };

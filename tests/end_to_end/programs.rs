@@ -6,16 +6,17 @@ use std::io::{Read, Write};
 use std::net::UdpSocket;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use harness::lab::{Lab, Setup, TIMEOUT, built, guest};
+use harness::process::Running;
 use harness::shell::{self, sh};
 use harness::skip;
 use harness::traffic::Guest;
 use quorate_demo::client::{Conversation, Pace, connect};
 use quorate_demo::s3::ADDRESS as CLIENT;
-use quorate_demo::topology::{EXTERNAL, has_ipv6, inside, node, output, spawn, uplink_address};
+use quorate_demo::topology::{EXTERNAL, has_ipv6, inside, node, output, uplink_address};
 use socket2::{Domain, Socket, Type};
 
 /// The client's IPv6 address, and what the guest makes of its MAC address (RFC 4291 appendix A).
@@ -28,26 +29,15 @@ const DNSMASQ: &str =
     "--conf-file=/dev/null --pid-file= --no-resolv --no-hosts --user=root --cache-size=0 --edns-packet-max=4096";
 
 /// A server on one of the test's hosts. It ends when dropped, and with the test.
-struct Server(Child);
-
-impl Server {
-    fn start(host: &str, line: &str) -> Server {
-        let mut command = Command::new("setpriv");
-        command.args(["--pdeathsig", "KILL"]).args(line.split_whitespace());
-        Server(spawn(host, command.stdin(Stdio::null()).stdout(Stdio::null())).unwrap())
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = self.0.kill(); // ended already: as wanted
-        let _ = self.0.wait();
-    }
+fn serve(host: &str, line: &str) -> Running {
+    let mut command = Command::new("setpriv");
+    command.args(["--pdeathsig", "KILL"]).args(line.split_whitespace());
+    Running::on(host, command.stdin(Stdio::null()).stdout(Stdio::null()))
 }
 
 /// The guest's resolver, and the name servers that it asks: the client's host over IPv4 and IPv6, and node 0's host.
 struct Resolver {
-    _upstreams: [Server; 2],
+    _upstreams: [Running; 2],
 }
 
 impl Resolver {
@@ -60,7 +50,7 @@ impl Resolver {
             "/usr/sbin/dnsmasq --keep-in-foreground --log-facility=/dev/null {DNSMASQ} {}",
             records.concat()
         );
-        let upstreams = ["client", &node(0)].map(|host| Server::start(host, &upstream));
+        let upstreams = ["client", &node(0)].map(|host| serve(host, &upstream));
         for address in [CLIENT, uplink_address(0)] {
             lab.wait("a name server", || {
                 records_of(&address.to_string(), "four.test") == RECORDS
@@ -99,7 +89,7 @@ fn records_of(server: &str, name: &str) -> usize {
 
 /// HAProxy on the client's host. It checks the guest's directory server, and a closed port.
 struct Balancer {
-    _server: Server,
+    _server: Running,
     socket: PathBuf,
 }
 
@@ -118,7 +108,7 @@ impl Balancer {
             Balancer::CHECKS
         );
         std::fs::write(&file, settings).unwrap();
-        let server = Server::start("client", &format!("/usr/sbin/haproxy -q -db -f {}", file.display()));
+        let server = serve("client", &format!("/usr/sbin/haproxy -q -db -f {}", file.display()));
         lab.wait("HAProxy to listen", || UnixStream::connect(&socket).is_ok());
         Balancer {
             _server: server,
@@ -152,7 +142,7 @@ impl Balancer {
 }
 
 /// A WireGuard tunnel from the client's host into the guest, and a TCP connection through it.
-fn tunnel(lab: &Lab, shell: &Guest, directory: &Path) -> (Server, Conversation) {
+fn tunnel(lab: &Lab, shell: &Guest, directory: &Path) -> (Running, Conversation) {
     let key_pair = |name: &str| {
         let script = format!("umask 077; wg genkey | tee {name}; wg pubkey <{name}");
         let keys = shell::output(Command::new("sh").args(["-ec", &script]).current_dir(directory)).unwrap();
@@ -167,7 +157,7 @@ fn tunnel(lab: &Lab, shell: &Guest, directory: &Path) -> (Server, Conversation) 
     ));
     // Its control socket has a fixed path; the mount is the test's own.
     sh("mkdir -p /run/wireguard; mount -t tmpfs quorate /run/wireguard");
-    let server = Server::start("client", "wireguard-go --foreground wg0");
+    let server = serve("client", "wireguard-go --foreground wg0");
     lab.wait("WireGuard to listen", || Path::new("/run/wireguard/wg0.sock").exists());
     sh(&format!(
         "ip netns exec client wg set wg0 private-key {}/client.key peer {guest_public} allowed-ips 10.88.0.2/32 endpoint {EXTERNAL}:51820

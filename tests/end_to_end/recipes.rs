@@ -4,18 +4,19 @@
 use std::collections::BTreeSet;
 use std::io::Read;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
 use etherparse::{SlicedPacket, TransportSlice};
 use harness::echo::assert_whole;
 use harness::lab::{GuestKind, Lab, Setup, TIMEOUT, built};
+use harness::process::Running;
 use harness::shell::sh;
 use harness::terminal::Terminal;
 use quorate_demo::client::{Conversation, Pace, connect};
 use quorate_demo::topology::switch::{Attachment, CLIENT_NIC};
-use quorate_demo::topology::{SEGMENT, inside, spawn};
+use quorate_demo::topology::{SEGMENT, inside};
 use socket2::{Domain, Protocol, Socket, Type};
 
 const PROMPT: &str = "appliance# ";
@@ -78,7 +79,7 @@ fn booted(lab: &Lab) -> Terminal {
 
 /// A program on the client's host, with which the guest talks. It ends when dropped, and with the test.
 struct Peer {
-    process: Child,
+    _process: Running,
     terminal: Terminal,
 }
 
@@ -86,20 +87,8 @@ impl Peer {
     fn start(directory: &Path, line: &str) -> Peer {
         let mut command = Command::new("sh");
         command.args(["-c", &format!("exec setpriv --pdeathsig KILL {line} 2>&1")]);
-        command
-            .current_dir(directory)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped());
-        let mut process = spawn("client", &mut command).unwrap();
-        let terminal = Terminal::new(process.stdin.take().unwrap(), process.stdout.take().unwrap());
-        Peer { process, terminal }
-    }
-}
-
-impl Drop for Peer {
-    fn drop(&mut self) {
-        let _ = self.process.kill(); // ended already: as wanted
-        let _ = self.process.wait();
+        let (_process, terminal) = Running::at_terminal("client", command.current_dir(directory));
+        Peer { _process, terminal }
     }
 }
 

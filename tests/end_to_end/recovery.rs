@@ -406,7 +406,7 @@ fn the_last_node_leaves_a_checkpoint_of_the_end_of_the_log() {
 
 #[test]
 fn damage_in_a_copy_of_the_disks_is_mended_while_the_guest_runs() {
-    let Some(mut lab) = Lab::start(&crate::checkpoints::debian_stored_often()) else {
+    let Some(mut lab) = Lab::start(&Setup::debian()) else {
         return;
     };
     let (client, shell) = (directory_client(), Guest::log_in());

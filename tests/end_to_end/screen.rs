@@ -3,18 +3,17 @@
 use std::io::{BufRead, BufReader, Read};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use harness::by_seed;
 use harness::certificates::Certificates;
 use harness::lab::{GuestKind, Lab, Setup, TIMEOUT};
+use harness::process::Running;
 use harness::terminal::Terminal;
 use harness::viewer::Viewer;
 use quorate_demo::topology::{self, node};
 use quorate_node::screen::socket_path;
-
-use crate::checkpoints::OFTEN;
 
 const PASSWORD: &str = "a long password";
 const WIDTH: usize = 648;
@@ -22,30 +21,14 @@ const WIDTH: usize = 648;
 const WORDS: [&str; 5] = ["a0z", "a0zz0a0", "z0", "a0zA9Z", "abcdefghijklmnopqrstuvwxyz"];
 const BAND_BYTES: usize = WIDTH * 64 * 4;
 
-/// A process that ends with this.
-struct Running(Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
+/// Starts `command` on the host of node 1.
+fn launch(command: &mut Command) -> Running {
+    Running::on(&node(1), command.stdout(Stdio::piped()))
 }
 
-impl Running {
-    /// Starts `command` on the host of node 1.
-    fn start(command: &mut Command) -> Running {
-        let child = topology::spawn(&node(1), command.stdout(Stdio::piped()));
-        Running(child.unwrap_or_else(|error| panic!("{command:?}: {error}; run `tests/install test-all`")))
-    }
-
-    fn first_line(&mut self) -> String {
-        BufReader::new(self.0.stdout.as_mut().unwrap())
-            .lines()
-            .next()
-            .unwrap()
-            .unwrap()
-    }
+fn first_line(of: &mut Running) -> String {
+    let mut lines = BufReader::new(of.0.stdout.as_mut().unwrap()).lines();
+    lines.next().unwrap().unwrap()
 }
 
 /// An X server whose screen is a file.
@@ -62,9 +45,9 @@ impl Desktop {
     fn start(folder: &Path) -> Desktop {
         // Only the abstract socket, which belongs to the network namespace.
         let options = "-displayfd 1 -nolisten unix -noreset -nocursor -screen 0 800x600x24 -fbdir";
-        let mut server = Running::start(Command::new("Xvfb").args(options.split(' ')).arg(folder));
+        let mut server = launch(Command::new("Xvfb").args(options.split(' ')).arg(folder));
         Desktop {
-            display: format!(":{}", server.first_line()),
+            display: format!(":{}", first_line(&mut server)),
             _server: server,
             folder: folder.to_owned(),
         }
@@ -101,7 +84,7 @@ impl Desktop {
     /// Starts a viewer, which must show the painting. Then somebody types a command there, with an arrow key, and the guest runs it.
     fn uses(&self, lab: &Lab, console: &mut Terminal, viewer: &str, error: u8) {
         let wait = |shown| lab.wait(viewer, || self.shows_painting(error) == shown);
-        let running = Running::start(&mut self.command(viewer));
+        let running = launch(&mut self.command(viewer));
         wait(true);
         let run = |line, last: &str| {
             let output = topology::output(&node(1), self.command(line).arg(last)).unwrap();
@@ -151,7 +134,6 @@ fn people_use_screens_at_all_nodes_and_one_node_dies() {
     let setup = Setup {
         guest: GuestKind::Shell,
         guest_extra: "screen = { width = 648, height = 410, seats = 2 }\n",
-        cluster_extra: OFTEN,
         node_extra: format!("[vnc]\nlisten = \"127.0.0.1:5900\"\n{files}").leak(),
         ..Setup::default()
     };
@@ -215,14 +197,13 @@ fn only_an_operator_types_at_a_screen() {
     let mut unauthenticated = sit_down(&lab, 1, 0);
     assert!(unauthenticated.title.contains("view only"), "{}", unauthenticated.title);
     unauthenticated.type_in("echo intruder >/dev/console\n");
-    let keyless = lab.quorate(1, &["screen", "--key", "none"]).output().unwrap();
-    assert_eq!(keyless.status.code(), Some(77), "{keyless:?}");
+    assert_eq!(lab.says(1, &["screen", "--key", "none"]).0, 77);
 
-    let mut relay = Running::start(
+    let mut relay = launch(
         lab.quorate(1, &["screen", "--seat", "1", "--key"])
             .args([&key, &socket]),
     );
-    assert!(relay.first_line().contains("vncviewer"));
+    assert!(first_line(&mut relay).contains("vncviewer"));
     let mut operator = Viewer::connect(&socket);
     paint(&mut operator);
     Desktop::start(folder.path()).uses(&lab, &mut console, "xtigervncviewer -MenuKey= ./vnc.sock", 0);

@@ -254,7 +254,7 @@ fn a_running_pc_gets_other_cds_also_on_a_node_that_was_away() {
         guest: GuestKind::Custom,
         guest_extra: "board = 'pc-x86-64'\nhardware = 3\nfirmware = '/usr/share/seabios/bios-256k.bin'\nram_mb = 64\n\
                       boot_order = ['cdrom']\ndisk = [{ size_mb = 2097152 }]\n",
-        ..often()
+        ..Setup::default()
     };
     let Some(mut lab) = Lab::start_nodes(&setup) else {
         return;
@@ -294,7 +294,7 @@ fn a_running_pc_gets_other_cds_also_on_a_node_that_was_away() {
 fn a_guest_that_is_off_gets_other_hardware_and_keeps_its_disk() {
     let setup = Setup {
         guest: GuestKind::Shell,
-        ..often()
+        ..Setup::default()
     };
     let Some(mut lab) = Lab::start(&setup) else { return };
     fs::write(beside(&lab, "data.img"), [0; 4096]).unwrap();
@@ -360,7 +360,7 @@ fn a_pc_keeps_its_hardware_until_it_is_changed_and_then_keeps_its_disk() {
     GuestKind::PcShell.settings(); // while there is a way to Debian's packages
     let setup = Setup {
         guest: GuestKind::PcShell,
-        ..often()
+        ..Setup::default()
     };
     let Some(lab) = &Lab::start(&setup) else { return };
     let mut shell = Terminal::open(lab, 0);

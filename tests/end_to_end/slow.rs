@@ -86,6 +86,7 @@ fn a_snapshot_has_the_real_time_after_a_pause_that_is_not_made_up() {
     let before = now_ns().map(|ns| ns - 1_000_000_000); // the time of the entry before counts
     lab.prints(0, &["snapshot", "create", "late"]);
     let real = before..now_ns();
+    eprintln!("created at {:?}, really in {real:?}", created_ns(&lab, 0));
     for index in 0..3 {
         lab.wait("the real time", || real.contains(&created_ns(&lab, index)));
     }
@@ -108,11 +109,8 @@ fn a_store_that_hangs_is_named_and_times_are_real_afterwards() {
     for node in ["node1", "node0"] {
         wait_until_it_says(&lab, &format!("The store is slow on {node}: a commit takes"), true);
     }
-    let checked = lab.quorate(0, &["check", "--json", "--timeout", "1"]).output().unwrap();
-    assert!(
-        String::from_utf8_lossy(&checked.stdout).contains("store on node0"),
-        "{checked:?}"
-    );
+    let (_, checked) = lab.says(0, &["check", "--json", "--timeout", "1"]);
+    assert!(checked.contains("store on node0"), "{checked}");
     lab.wait("the checkpoint to age", || {
         lab.json(0, "status")["checkpoint"]["age_ms"].as_u64() > Some(10_000)
     });

@@ -340,11 +340,7 @@ fn a_new_file_of_the_guest_lies_on_each_host_once() {
     lab.prints(0, &["guest", "stop", "--force"]);
     lab.power_off(2);
     lab.wait("the change", || {
-        let mut apply = lab.quorate(0, &["config", "apply", settings.to_str().unwrap()]);
-        quorate_demo::topology::output(&quorate_demo::topology::node(0), &mut apply)
-            .unwrap()
-            .status
-            .success()
+        lab.says(0, &["config", "apply", settings.to_str().unwrap()]).0 == 0
     });
     fs::remove_file(file).unwrap();
     lab.power_on(2);

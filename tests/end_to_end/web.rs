@@ -168,11 +168,13 @@ fn only_a_valid_token_opens_the_console() {
         return;
     };
     unauthenticated_clients_get_only_the_page(&secrets);
-    let without_key = lab.quorate(0, &["web", "token", "--key", "/nonexistent"]).output();
-    assert_eq!(without_key.unwrap().status.code(), Some(77), "root is no operator");
+    assert_eq!(
+        lab.says(0, &["web", "token", "--key", "/nonexistent"]).0,
+        77,
+        "root is no operator"
+    );
 
-    let elsewhere = lab.quorate(0, &["--machine", "other", "web", "token"]).output();
-    assert_eq!(elsewhere.unwrap().status.code(), Some(65));
+    assert_eq!(lab.says(0, &["--machine", "other", "web", "token"]).0, 65);
     time_travel_is_careful(&lab);
 
     // A node knows the pass of everybody who logs in, but not the key.
@@ -357,12 +359,11 @@ fn a_token_has_a_right_for_each_control() {
 fn time_travel_is_careful(lab: &Lab) {
     let ask = |room: [&str; 2], time_ms: u64| {
         let mut command = lab.quorate(0, &["web", "past", room[0], room[1]]);
-        let process = command
+        command
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
-            .stderr(Stdio::piped())
-            .spawn()
-            .unwrap();
+            .stderr(Stdio::piped());
+        let process = quorate_demo::topology::spawn(&node(0), &mut command).unwrap();
         let _ = writeln!(
             process.stdin.as_ref().unwrap(),
             "{}",

@@ -6,6 +6,7 @@ use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
 use harness::postgres::signal;
+use harness::process::Running;
 use harness::{guest, skip};
 use quorate_guest::settings::create_key_file;
 use quorate_store::migrate;
@@ -23,7 +24,7 @@ const BOOT: &str =
     exec \"$0\" --config node.toml run";
 
 struct Host {
-    node: Child,
+    node: Running,
     folder: TempDir,
     systemd: UnixDatagram,
 }
@@ -63,7 +64,11 @@ impl Host {
             .stderr(File::create(at("log")).unwrap())
             .spawn()
             .unwrap();
-        Some(Host { node, folder, systemd })
+        Some(Host {
+            node: Running(node),
+            folder,
+            systemd,
+        })
     }
 
     fn log(&self) -> String {
@@ -85,7 +90,7 @@ impl Host {
 
     fn run(&self, script: &str) {
         let mut command = Command::new("nsenter");
-        command.args(["--target", &self.node.id().to_string(), "--net", "--mount", "--wd"]);
+        command.args(["--target", &self.node.0.id().to_string(), "--net", "--mount", "--wd"]);
         assert!(
             command.args(["sh", "-c", script]).status().unwrap().success(),
             "{script}"
@@ -93,20 +98,13 @@ impl Host {
     }
 
     fn ends_at_sigterm(&mut self) {
-        signal("-TERM", self.node.id());
+        signal("-TERM", self.node.0.id());
         let until = Instant::now() + TIMEOUT;
-        while self.node.try_wait().unwrap().is_none() {
+        while self.node.0.try_wait().unwrap().is_none() {
             assert!(Instant::now() < until, "{}", self.log());
             std::thread::sleep(Duration::from_millis(10));
         }
-        assert!(self.node.wait().unwrap().success(), "{}", self.log());
-    }
-}
-
-impl Drop for Host {
-    fn drop(&mut self) {
-        self.node.kill().unwrap();
-        self.node.wait().unwrap();
+        assert!(self.node.0.wait().unwrap().success(), "{}", self.log());
     }
 }
 

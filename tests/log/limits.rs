@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use harness::gateway::{Fault, Gateway};
 use harness::large::settings;
 use harness::postgres::{Options, Postgres, give};
+use harness::process::Running;
 use quorate_protocol::log::{Appended, Index, Log, LogError};
 use quorate_store::{AGREED, Finding, Missing, Removal, Store, Verdict, migrate, open, survey};
 use tempfile::TempDir;
@@ -180,7 +181,7 @@ async fn a_tail_of_long_entries_ends_early() {
 
 /// PgBouncer on a Unix socket, in front of a server.
 struct Pooler {
-    process: Child,
+    _process: Running,
     folder: TempDir,
 }
 
@@ -202,7 +203,7 @@ impl Pooler {
         }
         let command = command.arg(folder.path().join("pgbouncer.ini")).stderr(Stdio::null());
         let pooler = Pooler {
-            process: command.spawn().unwrap(),
+            _process: Running(command.spawn().unwrap()),
             folder,
         };
         let until = Instant::now() + TIMEOUT;
@@ -218,13 +219,6 @@ impl Pooler {
             "postgresql:///postgres?host={}&port=6432&user=postgres",
             self.folder.path().display()
         )
-    }
-}
-
-impl Drop for Pooler {
-    fn drop(&mut self) {
-        self.process.kill().unwrap();
-        self.process.wait().unwrap();
     }
 }
 

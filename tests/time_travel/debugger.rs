@@ -5,10 +5,11 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use crate::site::{Site, Store};
+use harness::process::Running;
 
 /// A `quorate replay --gdb` that waits.
 struct Server {
-    process: Child,
+    process: Running,
     port: u16,
 }
 
@@ -30,7 +31,10 @@ impl Server {
             .trim_end_matches("'\n")
             .parse()
             .unwrap();
-        Server { process, port }
+        Server {
+            process: Running(process),
+            port,
+        }
     }
 
     /// What gdb prints for these commands; then the server has ended by itself.
@@ -57,16 +61,9 @@ impl Server {
         }
         let output = gdb.args(["-ex", "detach"]).stdin(Stdio::null()).output().unwrap();
         let text = std::fs::read_to_string(log.path()).unwrap();
-        let status = self.process.wait().unwrap();
+        let status = self.process.0.wait().unwrap();
         assert!(status.success(), "{text}\n{}", String::from_utf8_lossy(&output.stderr));
         text
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        drop(self.process.kill()); // it has ended, or a test failed
-        drop(self.process.wait());
     }
 }
 

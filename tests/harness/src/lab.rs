@@ -389,17 +389,7 @@ impl Lab {
 
     /// What `quorate ...` prints about node `index`, and on its host; it must succeed.
     pub fn prints(&self, index: usize, arguments: &[&str]) -> String {
-        let output = topology::output(&node(index), &mut self.quorate(index, arguments)).unwrap();
-        let (out, err) = (
-            String::from_utf8_lossy(&output.stdout),
-            String::from_utf8_lossy(&output.stderr),
-        );
-        assert!(
-            output.status.success(),
-            "{arguments:?}: {}\n{out}\n{err}",
-            output.status
-        );
-        out.into_owned()
+        printed_on(&node(index), &mut self.quorate(index, arguments))
     }
 
     /// Installs the nodes' program as `version`, and returns its path.
@@ -473,13 +463,18 @@ impl Lab {
         assert!(same, "digests differ: {digests:?}");
     }
 
-    /// `quorate ...` at node `index` ends with `code`, and says `what`.
-    pub fn fails(&self, index: usize, arguments: &[&str], code: i32, what: &str) {
+    /// The exit code of `quorate ...` on the host of node `index`, and both of its outputs, with each cell of a table on one line.
+    pub fn says(&self, index: usize, arguments: &[&str]) -> (i32, String) {
         let done = output(&node(index), &mut self.quorate(index, arguments)).unwrap();
         let said = String::from_utf8_lossy(&done.stdout) + String::from_utf8_lossy(&done.stderr);
-        let is_right = done.status.code() == Some(code) && crate::shell::unwrapped(&said).contains(what);
-        let status = done.status;
-        assert!(is_right, "{arguments:?}: {status}\n{said}");
+        (done.status.code().expect(&said), crate::shell::unwrapped(&said))
+    }
+
+    /// `quorate ...` at node `index` ends with `code`, and says `what`.
+    #[track_caller]
+    pub fn fails(&self, index: usize, arguments: &[&str], code: i32, what: &str) {
+        let (ended, said) = self.says(index, arguments);
+        assert!(ended == code && said.contains(what), "{arguments:?}: {ended}\n{said}");
     }
 
     /// A conversation with the guest's echo service that goes on while a test does something.
@@ -525,17 +520,7 @@ impl Lab {
 
     /// Run a client program in the client's namespace and return what it prints; it must succeed.
     pub fn client(&self, program: &str, arguments: &[&str]) -> String {
-        let output = topology::output("client", Command::new(program).args(arguments)).unwrap();
-        let (out, err) = (
-            String::from_utf8_lossy(&output.stdout),
-            String::from_utf8_lossy(&output.stderr),
-        );
-        assert!(
-            output.status.success(),
-            "{program} {arguments:?}: {}\n{out}\n{err}",
-            output.status
-        );
-        out.into_owned()
+        printed_on("client", Command::new(program).args(arguments))
     }
 }
 
@@ -594,6 +579,10 @@ pub fn guest(port: u16) -> SocketAddr {
 
 /// Runs `ip` in the namespace `host`.
 pub fn ip(host: &str, arguments: &[&str]) {
-    let done = output(host, Command::new("ip").args(arguments)).expect("ip is installed");
-    assert!(done.status.success(), "ip {arguments:?}: {done:?}");
+    printed_on(host, Command::new("ip").args(arguments));
+}
+
+/// What `command` prints in the namespace `host`; it must succeed.
+pub fn printed_on(host: &str, command: &mut Command) -> String {
+    topology::inside(host, || crate::shell::output(command)).unwrap_or_else(|why| panic!("{command:?}: {why}"))
 }

@@ -25,6 +25,7 @@ pub mod network;
 pub mod patroni;
 pub mod pc;
 pub mod postgres;
+pub mod process;
 pub mod shell;
 pub mod terminal;
 pub mod traffic;

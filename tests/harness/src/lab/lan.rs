@@ -1,31 +1,20 @@
 //! Hosts on one switch: their service `quorate lan`, and faults that spare the links between the nodes.
 
 use std::fs::File;
-use std::process::{Child, Stdio};
+use std::process::Stdio;
 
 use quorate_demo::topology::switch::BRIDGE;
-use quorate_demo::topology::{PEERS, UPLINK, node, peer_address, spawn};
+use quorate_demo::topology::{PEERS, UPLINK, node, peer_address};
 use quorate_node::admin::Client;
 use quorate_node::admin::probes::PathStatus;
 
 use super::Lab;
+use crate::process::Running;
 use crate::shell::{printed, sh};
 
 /// A host's firewall, for nft(8).
 pub const DROPS_FORWARDED: &str = "table inet host { chain forward { type filter hook forward priority 0; policy drop; \
     ct state invalid drop; }; }";
-
-/// `quorate lan` on each host. It ends when this is dropped.
-pub struct Services(Vec<Child>);
-
-impl Drop for Services {
-    fn drop(&mut self) {
-        for child in &mut self.0 {
-            let _ = child.kill(); // it has ended
-            let _ = child.wait();
-        }
-    }
-}
 
 /// Runs nft(8) in the namespace `host`.
 pub fn nft(host: &str, commands: &str) -> String {
@@ -33,16 +22,16 @@ pub fn nft(host: &str, commands: &str) -> String {
 }
 
 impl Lab {
-    /// Their messages go into the nodes' logs.
-    pub fn start_lan_services(&self) -> Services {
+    /// `quorate lan` on each host. Their messages go into the nodes' logs.
+    pub fn start_lan_services(&self) -> Vec<Running> {
         let start = |index| {
             let log = File::options()
                 .append(true)
                 .open(self.cluster.node_directory(index).join("log"));
             let mut command = self.quorate(index, &["lan"]);
-            spawn(&node(index), command.stdin(Stdio::null()).stderr(log.unwrap())).unwrap()
+            Running::on(&node(index), command.stdin(Stdio::null()).stderr(log.unwrap()))
         };
-        Services(self.cluster.running().into_iter().map(start).collect())
+        self.cluster.running().into_iter().map(start).collect()
     }
 
     /// What node `index` knows of the probes.

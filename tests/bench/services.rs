@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use harness::lab::{debian, ip, python};
 use harness::process::Running;
+use harness::terminal::Terminal;
 use quorate_demo::debian::Parts;
 use quorate_demo::topology::{TAP, Topology, inside, isolate, node, uplink_address};
 use quorate_demo::transactions::Client;
@@ -67,7 +68,7 @@ pub fn beside_qemu<T>(parts: &Parts, measure: impl FnOnce() -> T) -> T {
     let mut dnsmasq = Command::new("/usr/sbin/dnsmasq");
     dnsmasq.args(DHCP).args(["--interface", TAP]);
     let _dhcp = Running::on(&node(0), &mut dnsmasq);
-    let (_qemu, mut terminal) = Running::at_terminal(&node(0), &mut qemu::command(parts));
+    let (_qemu, mut terminal) = Terminal::run(&node(0), &mut qemu::command(parts));
     terminal.wait("quorate: boot complete");
     let reached = inside("client", || std::net::TcpStream::connect((GUEST, 389)));
     drop(reached.expect("the guest answers through router and TAP"));

@@ -3,7 +3,6 @@
 use std::process::Command;
 
 use harness::lab::{GuestKind, Lab, Setup, TIMEOUT, debian_on};
-use harness::process::Running;
 use harness::shell::output;
 use harness::terminal::Terminal;
 
@@ -44,7 +43,7 @@ fn qemu_boots_an_exported_disk_and_finds_what_the_guest_wrote() {
 
     let mut command = Command::new("qemu-system-x86_64");
     command.args("-m 512 -nodefaults -display none -serial stdio -drive file=test-disk0.qcow2,if=virtio".split(' '));
-    let (mut qemu, mut theirs) = Running::at_terminal("client", command.current_dir(&directory));
+    let (mut qemu, mut theirs) = Terminal::run("client", command.current_dir(&directory));
     theirs.wait_for("quorate# ", 5 * TIMEOUT);
     theirs.type_in(&format!(
         "dd if=/dev/vda skip={last} | head -c 8; busybox poweroff -f\r"

@@ -25,7 +25,7 @@ impl Console {
     }
 
     fn of(mut command: Command) -> Console {
-        let (_process, terminal) = Running::at_terminal(&node(0), &mut command);
+        let (_process, terminal) = Terminal::run(&node(0), &mut command);
         Console { _process, terminal }
     }
 }

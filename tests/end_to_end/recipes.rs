@@ -87,7 +87,7 @@ impl Peer {
     fn start(directory: &Path, line: &str) -> Peer {
         let mut command = Command::new("sh");
         command.args(["-c", &format!("exec setpriv --pdeathsig KILL {line} 2>&1")]);
-        let (_process, terminal) = Running::at_terminal("client", command.current_dir(directory));
+        let (_process, terminal) = Terminal::run("client", command.current_dir(directory));
         Peer { _process, terminal }
     }
 }

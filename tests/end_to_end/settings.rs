@@ -150,7 +150,7 @@ fn one_host_changes_the_settings_of_all() {
     assert_whole(conversation);
 
     let before = lab.prints(0, &["config", "show"]);
-    (0..3).for_each(|index| _ = lab.cluster.kill_node(index));
+    (0..3).for_each(|index| lab.cluster.kill_node(index));
     (0..3).for_each(|index| lab.cluster.start_node(index).unwrap());
     lab.wait_answering();
     assert_eq!(lab.prints(1, &["config", "show"]), before);
@@ -271,7 +271,7 @@ fn a_running_pc_gets_other_cds_also_on_a_node_that_was_away() {
     lab.bring_up(&[2]);
     boots(&lab, 2, "@2");
     run(&lab, 2, &["guest", "cdrom", "--eject"]);
-    (0..3).for_each(|index| _ = lab.cluster.kill_node(index));
+    (0..3).for_each(|index| lab.cluster.kill_node(index));
     (0..3).for_each(|index| lab.cluster.start_node(index).unwrap());
     assert!(run(&lab, 0, &["guest", "cdrom", "--eject"]).contains("has no CD"));
     lab.assert_digests_equal();
@@ -343,7 +343,7 @@ fn a_guest_that_is_off_gets_other_hardware_and_keeps_its_disk() {
     });
     lab.fails(0, &["config", "apply", &without_disk], 64, "--discard-disks");
     run(&lab, 0, &["config", "apply", &without_disk, "--discard-disks"]);
-    (0..3).for_each(|index| _ = lab.cluster.kill_node(index));
+    (0..3).for_each(|index| lab.cluster.kill_node(index));
     fs::remove_dir_all(lab.cluster.node_directory(2).join("test.copy")).unwrap();
     (0..3).for_each(|index| lab.cluster.start_node(index).unwrap());
     lab.wait_answering();

@@ -1,8 +1,6 @@
 //! Programs that end with the test.
 
-use std::process::{Child, Command, Stdio};
-
-use crate::terminal::Terminal;
+use std::process::{Child, Command};
 
 /// Killed when dropped.
 pub struct Running(pub Child);
@@ -12,13 +10,6 @@ impl Running {
     pub fn on(host: &str, command: &mut Command) -> Running {
         let child = quorate_demo::topology::spawn(host, command);
         Running(child.unwrap_or_else(|error| panic!("{command:?}: {error}; run `tests/install test-all`")))
-    }
-
-    /// The same, with a terminal on its input and output.
-    pub fn at_terminal(host: &str, command: &mut Command) -> (Running, Terminal) {
-        let mut running = Running::on(host, command.stdin(Stdio::piped()).stdout(Stdio::piped()));
-        let terminal = Terminal::new(running.0.stdin.take().unwrap(), running.0.stdout.take().unwrap());
-        (running, terminal)
     }
 }
 

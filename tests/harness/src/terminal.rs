@@ -1,12 +1,14 @@
 //! Somebody at a serial console: types, and waits for what is shown.
 
 use std::io::{Read, Write};
+use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use quorate_node::admin::Client;
 
 use crate::lab::{Lab, TIMEOUT};
+use crate::process::Running;
 
 /// An open console, whoever shows it.
 pub struct Terminal {
@@ -32,6 +34,13 @@ impl Terminal {
         });
         let input = Box::new(input);
         Terminal { input, shown, from: 0 }
+    }
+
+    /// Starts `command` in the namespace of `host`, at a terminal.
+    pub fn run(host: &str, command: &mut Command) -> (Running, Terminal) {
+        let mut running = Running::on(host, command.stdin(Stdio::piped()).stdout(Stdio::piped()));
+        let terminal = Terminal::new(running.0.stdin.take().unwrap(), running.0.stdout.take().unwrap());
+        (running, terminal)
     }
 
     /// The guest's console, as node `index` shows it.

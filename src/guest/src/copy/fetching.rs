@@ -95,7 +95,7 @@ impl<'a> Fetching<'a> {
             .map_err(LoadError::Copy)
         })
         .await;
-        // The source also ends when its checkpoint is removed. If that comes sooner than a stage, no attempt would get further than the last.
+        // The source also ends when its checkpoint is removed. That can happen before each attempt has a whole stage.
         let saved = unsaved.map_or(Ok(()), |last| self.save(last));
         taken.and(saved.map_err(LoadError::Copy))
     }

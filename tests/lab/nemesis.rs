@@ -300,9 +300,12 @@ impl Site {
         let (hook, before) = (add_targets(&self.lab, "ops"), count(&self.lab, &event));
         let usual = std::mem::replace(&mut self.lab.timeout, MINUTE);
         self.strike(at, fault);
-        self.lab.wait(&event, |lab| {
-            hook.has_told("ops", &event) && count(lab, &event) > before
-        });
+        // A hung disk may stop the node first. One message then covers the host's whole incident.
+        let is_told = || {
+            hook.has_told("ops", &event)
+                || fault == HungDisk && hook.has_told("ops", &format!("node-down {}", HOSTS[at]))
+        };
+        self.lab.wait(&event, |lab| is_told() && count(lab, &event) > before);
         self.lab.timeout = usual;
     }
 
@@ -316,6 +319,12 @@ impl Site {
             Step::Recover { is_interrupted } => return self.recover([third, first, second], is_interrupted),
             Step::Replace => return self.replace(first, commander),
             Step::Strike(fault, meanwhile) => (fault, meanwhile),
+        };
+        // A witness has no node that could tell of its member.
+        let event = if first >= nodes && event == "member-down" {
+            "host-lost"
+        } else {
+            event
         };
         let pauses = recorded(&self.lab, commander, "paused");
         self.strike_and_be_told(first, (fault, event), commander);

@@ -30,7 +30,8 @@ fn reboot(lab: &mut Lab, address: &str) -> &'static str {
 /// With the other nodes drained, the guest's traffic can only pass through `host`.
 fn assert_serves_alone(lab: &Lab, host: &str, address: &str) {
     let others = || HOSTS.into_iter().filter(|other| *other != host);
-    others().for_each(|other| drop(lab.on(other, "quorate node drain")));
+    // The first drain may move the sequencer, whose first list lacks a node that has just returned.
+    others().for_each(|other| lab.wait("the drain", |lab| lab.try_on(other, "quorate node drain").is_ok()));
     lab.wait_answering(address);
     others().for_each(|other| drop(lab.on(other, "quorate node undrain")));
     lab.settle();

@@ -20,7 +20,7 @@ class Runs(unittest.TestCase):
         self.file = self.directory / "journal"
         self.enterContext(patch.object(runner, "TIMES", self.directory / "times"))
         self.enterContext(patch.object(runner, "WAITING_SLOTS", 20))
-        self.enterContext(patch.dict(os.environ, QUORATE_REQUIRE=""))
+        self.enterContext(patch.dict(os.environ, QUORATE_REQUIRE="0"))
         self.sources = self.enterContext(patch.object(journal, "digest_of_sources", return_value="one"))
         self.said = self.enterContext(contextlib.redirect_stdout(io.StringIO()))
 

@@ -325,7 +325,7 @@ impl<S: Changes + Log, G: Built, B: Builder<Guest = G>> Loader<'_, S, B> {
         let (index, copy) = (wanted.index, &fetched.copy);
         let of_guest = |error: GuestError| LoadError::Guest { index, error };
         let unreadable = |error: io::Error| wanted.damaged(format!("the node's copy: {error}"));
-        let description = unpack(&wanted.packed).map_err(|error| wanted.damaged(error.to_string()))?;
+        let description = unpack(&wanted.packed).map_err(|error| wanted.damaged(error))?;
         let plan = Plan {
             definition: self.definition,
             networks: self.networks,

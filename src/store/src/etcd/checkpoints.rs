@@ -230,6 +230,9 @@ impl Etcd {
             };
             missing.retain(|index| !has.contains(index));
         }
+        // One that has become too old meanwhile is not lost.
+        let still_listed = self.agreed().await?;
+        missing.retain(|index| still_listed.iter().any(|header| header.index == *index));
         for index in &missing {
             self.run(&self.unless_cleared(marker).delete(&self.keys.agreed(*index), ""))
                 .await?;

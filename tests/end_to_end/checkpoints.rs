@@ -1,7 +1,7 @@
 //! A node that has lost its copy comes back from a checkpoint, and so does a whole cluster.
 
 use harness::lab::{Lab, Setup, guest};
-use quorate_demo::transactions::Client;
+use quorate_demo::transactions::{Client, Transcript};
 
 /// A checkpoint a second; few are kept. Each is gone before a node could load that of a Linux.
 pub const OFTEN: &str = "\n[checkpoint]\nevery_s = 1\nkeep = 2\nkeep_s = 0\n";
@@ -14,14 +14,17 @@ pub fn directory_client() -> Client {
     harness::lab::guests::directory_client(&guest(389).ip().to_string())
 }
 
-pub fn ended_well(lab: &Lab, client: Client) {
-    let transcript = client.finish();
+/// Returns how many writes were acknowledged, and how many of them the client has found.
+pub fn assert_unbroken(transcript: &Transcript) -> (u64, Option<u64>) {
     assert_eq!(transcript.broken(), None, "{}", transcript.errors);
     let (transactions, acknowledged, found) = transcript.counts();
-    eprintln!(
-        "{transactions} transactions, longest gap {:.1?}",
-        transcript.longest_gap(None)
-    );
+    let gap = transcript.longest_gap(None);
+    eprintln!("{transactions} transactions, {acknowledged} acknowledged, longest gap {gap:.0?}");
+    (acknowledged, found)
+}
+
+pub fn ended_well(lab: &Lab, client: Client) {
+    let (acknowledged, found) = assert_unbroken(&client.finish());
     assert_eq!(found, Some(acknowledged), "every acknowledged write is there");
     lab.assert_digests_equal();
 }
@@ -43,7 +46,7 @@ fn one_node_and_then_all_come_back_from_checkpoints_under_load() {
     let client = directory_client();
     goes_on(&lab, &client, 20);
     lab.wait_for_checkpoints(2);
-    let victim = lab.sequencer();
+    let victim = harness::by_seed([lab.sequencer(), lab.follower(None)]);
     lab.cluster.kill(victim);
     std::fs::remove_dir_all(lab.cluster.node_directory(victim).join("test.copy")).unwrap();
     goes_on(&lab, &client, 20);
@@ -52,9 +55,15 @@ fn one_node_and_then_all_come_back_from_checkpoints_under_load() {
     lab.assert_digests_equal();
 
     lab.wait_for_checkpoint();
+    let loads = |lab: &Lab| [0, 1, 2].map(|index| lab.log(index).matches("checkpoint loaded").count());
+    let before = loads(&lab);
     lab.restart(&[0, 1, 2]);
     goes_on(&lab, &client, 20);
-    assert!((0..3).all(|index| lab.log(index).contains("checkpoint loaded")));
+    let after = loads(&lab);
+    assert!(
+        (0..3).all(|index| after[index] > before[index]),
+        "{before:?}, {after:?}"
+    );
     ended_well(&lab, client);
 }
 

@@ -3,14 +3,14 @@
 
 use std::time::{Duration, Instant, SystemTime};
 
-use crate::checkpoints::goes_on;
+use crate::checkpoints::{assert_unbroken, goes_on};
 use harness::lab::guests::patient_directory_client;
 use harness::lab::{Lab, Setup, debian, guest, python, rounds};
 use harness::terminal::Terminal;
 use quorate_demo::mail::{BUCKET, maildir, once};
 use quorate_demo::s3::S3;
 use quorate_demo::ssh;
-use quorate_demo::transactions::{Client, MAIL, Transcript};
+use quorate_demo::transactions::{Client, MAIL};
 use quorate_protocol::replica::Readiness;
 
 /// Transactions that must be acknowledged between two faults: the guest really works again.
@@ -50,16 +50,6 @@ const FAULTS: [Fault; 3] = [
     },
 ];
 
-pub fn ended_well(transcript: &Transcript) -> (u64, Option<u64>) {
-    assert_eq!(transcript.broken(), None, "{}", transcript.errors);
-    let (transactions, acknowledged, found) = transcript.counts();
-    eprintln!(
-        "{transactions} transactions, {acknowledged} acknowledged, longest gap {:.0?}",
-        transcript.longest_gap(None)
-    );
-    (acknowledged, found)
-}
-
 #[test]
 fn mail_survives_every_fault_and_is_stored_once() {
     let Some(mut lab) = Lab::start(&Setup::debian()) else {
@@ -83,7 +73,7 @@ fn mail_survives_every_fault_and_is_stored_once() {
     }
     goes_on(&lab, &client, BETWEEN_MAIL);
     let transcript = client.finish();
-    let (acknowledged, _) = ended_well(&transcript);
+    let (acknowledged, _) = assert_unbroken(&transcript);
     let objects = server.objects(&python, BUCKET).unwrap();
     let objects = objects.into_iter().map(|object| object.sha256);
     assert_eq!(once(&transcript, objects), acknowledged, "in the bucket, once each");
@@ -155,7 +145,7 @@ fn the_clock_is_right_after_an_outage_of_the_store() {
     lab.wait("the status to show it", || offset_ms().is_some_and(|ms| ms < -4_000));
     assert!(lab.prints(0, &["status"]).contains("the guest's clock is"));
     goes_on(&lab, &client, BETWEEN_LDAP);
-    ended_well(&client.finish());
+    assert_unbroken(&client.finish());
     let has_caught_up = || offset_ms().is_some_and(|ms| ms.abs() < 1_000);
     lab.cluster
         .wait_for("the board's clock", within, has_caught_up)
@@ -192,7 +182,7 @@ fn panics_and_is_reset(lab: &Lab, shell: &mut Terminal) {
 }
 
 #[test]
-fn at_its_console_it_takes_a_paste_sets_its_clock_panics_and_powers_off() {
+fn at_its_console_it_takes_a_paste_sets_its_clock_panics_reboots_and_powers_off() {
     let Some(lab) = Lab::start(&Setup::debian()) else {
         return;
     };
@@ -201,6 +191,9 @@ fn at_its_console_it_takes_a_paste_sets_its_clock_panics_and_powers_off() {
     takes_a_paste(&lab, &mut shell);
     sets_its_clock(&lab, &mut shell);
     panics_and_is_reset(&lab, &mut shell);
+    shell.log_in();
+    shell.type_in("reboot\r");
+    shell.wait("quorate: boot complete");
     shell.log_in();
     shell.type_in("poweroff\r");
     let stopped = |index| {

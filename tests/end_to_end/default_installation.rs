@@ -3,7 +3,7 @@
 use std::io::{Write, read_to_string};
 use std::net::{Ipv4Addr, Shutdown, TcpStream};
 
-use crate::checkpoints::goes_on;
+use crate::checkpoints::{assert_unbroken, goes_on};
 use harness::lab::gray::{portable_tls_on, start_wrapped};
 use harness::lab::guests::{directory_client, in_default_guest};
 use harness::lab::{Lab, Setup, TIMEOUT, ip, python};
@@ -13,7 +13,6 @@ use quorate_demo::topology::switch::{CLIENT, CLIENT_NIC, FLOATING};
 use quorate_demo::topology::{inside, node};
 use quorate_demo::transactions::{Client, MAIL, Transcript};
 
-use crate::debian::ended_well;
 use crate::open_grants::wait_until_open;
 
 const SMALL_MAIL_BYTES: &str = "10000";
@@ -45,7 +44,7 @@ fn directory_outlives_a_host(lab: &mut Lab) {
     let host = lab.gather_roles();
     lab.power_off(host);
     goes_on(lab, &client, 50);
-    let (acknowledged, found) = ended_well(&client.finish());
+    let (acknowledged, found) = assert_unbroken(&client.finish());
     assert_eq!(found, Some(acknowledged), "every acknowledged write is there");
     bring_back(lab, host);
 }
@@ -71,7 +70,7 @@ fn mail_outlives_a_host(lab: &mut Lab) {
     add_to_client(s3::ADDRESS);
     let server = S3::start(&python()).unwrap();
     let (transcript, host) = send_mail_and_lose_a_host(lab);
-    let (acknowledged, _) = ended_well(&transcript);
+    let (acknowledged, _) = assert_unbroken(&transcript);
     assert_eq!(transcript.counts().0, acknowledged, "no mail was refused");
     let objects = server.objects(&python(), BUCKET).unwrap();
     let objects = objects.into_iter().map(|object| object.sha256);

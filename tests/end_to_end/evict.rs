@@ -99,13 +99,19 @@ fn outputs_that_wait_for_votes_come() {
     };
     let Some(mut lab) = Lab::start(&setup) else { return };
     let conversation = lab.converse();
-    (0..4).for_each(|_| lab.goes_on(&conversation));
+    (0..3).for_each(|_| lab.goes_on(&conversation));
+    let begun = Instant::now();
+    lab.goes_on(&conversation);
     lab.cluster.kill_node(lab.follower(None));
-    (0..4).for_each(|_| lab.goes_on(&conversation));
+    lab.goes_on(&conversation);
+    let took = begun.elapsed();
+    (0..3).for_each(|_| lab.goes_on(&conversation));
 
     let transcript = assert_whole(conversation);
-    let gap = transcript.longest_gap(None);
-    assert!(gap < Duration::from_secs(5), "{gap:?}");
+    assert!(
+        took < Duration::from_secs(6),
+        "two rounds of echoes and a failover took {took:?}"
+    );
     // Without `release`, nodes vote once a second: an output that waited for such a vote would take half a second in the median.
     let (median, _) = transcript.round_trips(None).unwrap();
     assert!(median < Duration::from_millis(60), "{median:?}");

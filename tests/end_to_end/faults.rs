@@ -243,10 +243,22 @@ fn a_node_that_cannot_confirm_the_log_applies_and_stays_silent() {
 }
 
 #[test]
-fn one_node_loses_its_database() {
+fn the_database_writes_each_frame_once_and_one_node_loses_it() {
     let Some(mut lab) = Lab::start(&Setup::on(StoreKind::Postgres)) else {
         return;
     };
+    let wal_bytes = |lab: &Lab| {
+        lab.sql("SELECT pg_current_wal_lsn() - '0/0'")
+            .trim()
+            .parse::<f64>()
+            .unwrap()
+    };
+    let (before, upload) = (wal_bytes(&lab), bulk::payload(4_000_000));
+    bulk::upload(guest(80), &upload).unwrap();
+    // A frame of 1,514 bytes carries 1,448 of the upload.
+    let ratio = (wal_bytes(&lab) - before) / (upload.len() as f64 * 1514.0 / 1448.0);
+    assert!(ratio <= 1.2, "the database writes each frame {ratio} times");
+
     let victim = lab.sequencer();
     transfers_survive(&mut lab, |lab| lab.gateways[victim].set_cut(true));
     lab.wait_readiness(victim, Readiness::Unconfirmed);

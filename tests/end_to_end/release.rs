@@ -5,12 +5,10 @@ use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::Command;
 
-use crate::checkpoints::goes_on;
+use crate::checkpoints::{assert_unbroken, goes_on};
 use harness::lab::busy::BusyGuest;
 use harness::lab::guests::{built_with, directory_client, in_default_guest};
 use harness::lab::{GuestKind, LATEST_RELEASE, Lab, Setup, python};
-
-use crate::debian::ended_well;
 
 const LATEST: &str = "0.5.0";
 const NEW: &str = env!("CARGO_PKG_VERSION");
@@ -118,7 +116,7 @@ fn the_default_installation_of_the_latest_release_is_upgraded_and_rolled_back_un
     lab.power_on(1);
     lab.wait_ready();
     lab.assert_digests_equal();
-    let (acknowledged, found) = ended_well(&client.finish());
+    let (acknowledged, found) = assert_unbroken(&client.finish());
     assert_eq!(found, Some(acknowledged), "every acknowledged write is there");
     crate::open_grants::assert_replay_has_digest(&lab);
 }

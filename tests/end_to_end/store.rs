@@ -6,7 +6,6 @@ use harness::by_seed;
 use harness::lab::gray::start_preloaded;
 use harness::lab::{Lab, Setup};
 use harness::network::interface_counters;
-use quorate_demo::client::{Conversation, Pace};
 use quorate_demo::topology::{inside, node};
 use quorate_store::etcd::status::MemberState;
 use quorate_store::{Missing, Store};
@@ -366,7 +365,7 @@ fn etcds_size_and_memory_level_off_under_mixed_traffic() {
     let Some(lab) = Lab::start(&Setup::floating()) else {
         return;
     };
-    let conversation = Conversation::start(lab.guest(7), 256, Pace::WhenBack).unwrap();
+    let conversation = harness::echo::ask_and_wait(lab.guest(7));
     let (data, committed) = (bulk::payload(2 << 20), || lab.cluster.status(0).unwrap().committed);
     let [_, second, last] = [(); 3].map(|()| {
         let (end, mut file_mb, mut memory_mb) = (committed() + entries_of_a_third, 0, 0);

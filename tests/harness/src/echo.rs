@@ -15,6 +15,11 @@ pub fn stream(to: impl Into<SocketAddr>) -> Conversation {
     Conversation::start(to.into(), 256, Pace::Every(EVERY)).unwrap()
 }
 
+/// A client with one message under way: nothing that follows makes up for a lost packet.
+pub fn ask_and_wait(to: impl Into<SocketAddr>) -> Conversation {
+    Conversation::start(to.into(), 256, Pace::WhenBack).unwrap()
+}
+
 /// Ends the `conversation`, of which each byte must have come back.
 #[track_caller]
 pub fn assert_whole(conversation: Conversation) -> Transcript {

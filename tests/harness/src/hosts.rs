@@ -452,10 +452,12 @@ impl Lab {
     /// The host that the client reaches loses its power under a connection to `address`. Returns when it serves again.
     pub fn survives_power_cut(&mut self, address: &str) {
         let mut off = HOSTS[0];
+        let asking = echo::ask_and_wait((address.parse::<IpAddr>().unwrap(), 7));
         self.survives(address, "powered off", |lab, host, _| {
             lab.power_off(host);
             off = host;
         });
+        echo::assert_whole(asking);
         self.power_on(off);
         self.settle();
     }

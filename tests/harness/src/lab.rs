@@ -148,21 +148,21 @@ impl Lab {
         match self.guest {
             GuestKind::Freertos => self.wait_answering_at(self.guest(80)),
             GuestKind::Debian | GuestKind::DebianWith(_) | GuestKind::Pc(_) => {
-                self.cluster.wait_ready(TIMEOUT).unwrap();
+                self.wait_ready();
                 let answers = || connect(self.guest(389)).is_ok();
                 self.cluster
                     .wait_for("the directory to answer", TIMEOUT, answers)
                     .unwrap();
             }
             GuestKind::Shell | GuestKind::PcShell | GuestKind::Uefi | GuestKind::Cloud | GuestKind::Custom => {
-                self.cluster.wait_ready(TIMEOUT).unwrap()
+                self.wait_ready();
             }
         }
     }
 
     /// The same, through one of its addresses.
     pub fn wait_answering_at(&self, address: SocketAddr) {
-        self.cluster.wait_ready(TIMEOUT).unwrap();
+        self.wait_ready();
         self.cluster
             .wait_for("the guest to answer", TIMEOUT, || get(address, "/status.json").is_ok())
             .unwrap();
@@ -192,14 +192,9 @@ impl Lab {
 
     /// Waits until every running node is ready, and one of them sequences.
     pub fn wait_ready(&self) {
-        let is_ready = |index| {
-            self.cluster
-                .status(index)
-                .is_some_and(|it| it.readiness == Readiness::Ready)
-        };
-        self.wait("all nodes to be ready", || {
-            self.cluster.running().into_iter().all(is_ready) && self.cluster.sequencer().is_some()
-        });
+        if let Err(error) = self.cluster.wait_ready(TIMEOUT) {
+            panic!("{error}");
+        }
     }
 
     /// Waits until `conversation` has had further echoes.
@@ -362,7 +357,7 @@ impl Lab {
             status.is_some_and(|status| status.trial.is_none() && status.process == Process::Running)
         };
         self.wait("all to switch", || self.cluster.running().into_iter().all(has_cut_over));
-        self.cluster.wait_ready(TIMEOUT).unwrap();
+        self.wait_ready();
         said
     }
 

@@ -2,7 +2,6 @@
 
 use harness::hosts::Lab;
 use harness::network::{FLOATING, HOSTS, Layout, number};
-use quorate_protocol::replica::Readiness;
 
 use crate::procedures::refuses;
 
@@ -64,11 +63,6 @@ fn a_taken_port_is_named(lab: &Lab) {
 }
 
 /// The witness's verdict is about the store, whose member is back before its node.
-fn wait_for_both_nodes(lab: &Lab) {
-    let is_ready = |host| lab.status(host).is_some_and(|it| it.readiness == Readiness::Ready);
-    lab.wait("both nodes to serve", |_| is_ready("a") && is_ready("b"));
-}
-
 #[test]
 fn two_nodes_and_a_witness_beside_debians_own_etcd() {
     let Some(mut lab) = Lab::boot_all(Layout::Floating) else {
@@ -110,10 +104,10 @@ fn two_nodes_and_a_witness_beside_debians_own_etcd() {
     );
     assert!(lab.on("c", "quorate status").contains("c is a witness of door"));
     refuses(&lab, "c", "quorate config show", "this host is a witness of door");
-    wait_for_both_nodes(&lab);
+    lab.nodes = &HOSTS[..2];
+    lab.settle();
     lab.survives_power_cut(FLOATING[0]);
     assert_checks_pass(&lab, "c", "any one host may fail");
-    wait_for_both_nodes(&lab);
     lab.survives(FLOATING[0], "the witness is powered off", |lab, _, _| {
         lab.power_off("c")
     });
@@ -149,7 +143,7 @@ fn two_nodes_and_a_witness_beside_debians_own_etcd() {
     refuses(&lab, "c", "quorate status", "runs on another host now");
     lab.on("c", "quorate leave --yes");
     refuses(&lab, "c", &join_as_witness, "this invitation is out of date");
-    wait_for_both_nodes(&lab);
+    lab.settle();
     lab.survives(FLOATING[0], "powered off", |lab, host, _| lab.power_off(host));
 }
 

@@ -57,6 +57,8 @@ fn there_is_a_way_out() {
     assert!(!maps.contains(" rwx"), "{maps}");
 
     site.press('x');
+    // The BIOS divides, too. A backup makes a checkpoint, so that no node executes the boot again.
+    site.lab.on("a", "quorate backup /root/backup");
     site.break_engine(&[DIRECT]);
     site.divide();
     site.lab.wait("each engine's crash", |lab| {

@@ -85,7 +85,7 @@ disk:
     jb 1b
     jmp note
 
-# Only this is 64-bit code, and so a direct block.
+# 64-bit code, which becomes a direct block.
 divide:
     cli
     movl $0x2003, 0x1000

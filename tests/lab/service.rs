@@ -4,7 +4,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant, SystemTime};
 
 use harness::hosts::Lab;
-use harness::lab::{built, debian_on};
+use harness::lab::{built, debian_on, rounds};
 use harness::network::{FLOATING, HOSTS, Layout, set_silent};
 use harness::webhook::Webhook;
 
@@ -189,12 +189,13 @@ fn clients_and_clock_are_well_after_pauses_and_the_loss_of_all_power() {
     office.run("echo secret | kinit ann");
 }
 
+/// The pause is longer than any that the guest's clock makes up for, and than Linux retransmits on a TCP connection.
 #[test]
 #[ignore = "make test-all"]
-fn clients_and_clock_are_well_after_an_hour() {
+fn clients_and_clock_are_well_after_a_long_pause() {
     let Some(office) = Office::start() else { return };
-    office.pause(Duration::from_secs(3600));
-    office.is_all_well("a pause of an hour");
+    office.pause(16 * MINUTE * u32::try_from(rounds(1)).unwrap());
+    office.is_all_well("a long pause");
 }
 
 #[test]

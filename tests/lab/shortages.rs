@@ -260,10 +260,8 @@ fn a_large_guest_harms_no_sound_host() {
     site.warns(Resource::Disk, FLOOR_MIB + 200);
     site.press('m');
     site.has_answered();
-    site.lab.on(
-        "a",
-        "quorate snapshot create large --force 2>&1 | grep 'the guest is paused'",
-    );
+    let said = site.lab.on("a", "quorate snapshot create large --force 2>&1; true");
+    assert!(said.contains("the guest is paused"), "{said}");
     site.lab.on("a", "quorate snapshot delete large");
     site.press('x');
     site.has_answered();

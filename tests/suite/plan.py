@@ -11,10 +11,13 @@ from .costs import Cost, recorded
 SETS = tomllib.loads(Path(__file__).with_name("sets.toml").read_text())
 COSTS = recorded()
 # Two cores have so many slots. A test takes some for being there, since its timers want a core at once, and more by the square of its
-# load: two or three ordinary clusters run together, and one that keeps both cores busy runs alone.
+# load.
 SLOTS = 20
 SLOTS_MIN = 5
 SLOTS_OF_A_CORE = 8
+# An idle cluster takes half a core of a slow host, so three of them leave no time for any test. Two run together, unless one has taken
+# more cores than this.
+SHARING_LOAD_MAX = 1.25
 # Of tests that costs.txt lacks.
 UNKNOWN_SLOW, UNKNOWN = Cost(1200, 1200), Cost(1, 0.4)
 
@@ -42,4 +45,7 @@ def cost(test: Test) -> Cost:
 
 def slots(test: Test) -> int:
     wall_s, processor_s = cost(test)
-    return min(SLOTS, SLOTS_MIN + math.floor(SLOTS_OF_A_CORE * (processor_s / wall_s) ** 2))
+    load = processor_s / wall_s
+    if is_in("clusters", test):
+        return SLOTS // 2 if load <= SHARING_LOAD_MAX else SLOTS
+    return min(SLOTS, SLOTS_MIN + math.floor(SLOTS_OF_A_CORE * load**2))

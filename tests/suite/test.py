@@ -9,8 +9,9 @@ import unittest
 from pathlib import Path
 from unittest.mock import patch
 
-from . import journal, runner
+from . import journal, plan, runner
 from .catalogue import Test
+from .costs import Cost
 from .journal import Journal
 
 
@@ -62,6 +63,13 @@ class Runs(unittest.TestCase):
         self.file.write_text(kept)
         self.sources.return_value = "another"
         self.assertEqual(Journal(self.file).outcomes, {})
+
+
+class Plan(unittest.TestCase):
+    def test_two_clusters_share_two_cores_unless_one_needs_both(self):
+        loads = {"lab idle": Cost(100, 5), "end_to_end usual": Cost(100, 100), "lab busy": Cost(100, 150)}
+        with patch.object(plan, "COSTS", loads):
+            self.assertEqual([plan.SLOTS // plan.slots(Test(name, [])) for name in loads], [2, 2, 1])
 
 
 class Measure(unittest.TestCase):

@@ -16,6 +16,8 @@ const PAGE: &str = "how-to/outages";
 const PACKAGES: &str = "nut,krb5-kdc,krb5-admin-server,mosquitto-clients,openssh-client";
 /// The broker drops a client that is silent for one and a half times that.
 const KEEPALIVE_S: u64 = 10;
+/// For whoever asks again and again.
+const SOON: &str = "-o ConnectTimeout=3";
 
 /// Neither side corrects for a wrong clock, and the KDC allows five seconds instead of five minutes.
 const KRB5_CONF: &str =
@@ -47,13 +49,10 @@ impl Office {
         lab.timeout = 3 * MINUTE;
         lab.add_host("d");
         lab.copy("d", &programs, "services.tar");
-        // Host d asks again and again, and host b once.
-        for (host, timeout_s) in [("b", 90), ("d", 3)] {
+        for host in ["b", "d"] {
             std::fs::create_dir(lab.root(host).join("root/.ssh")).ok();
             lab.copy(host, &key, ".ssh/id_ed25519");
-            let options = format!(
-                "StrictHostKeyChecking no\nUserKnownHostsFile /dev/null\nLogLevel ERROR\nConnectTimeout {timeout_s}\n"
-            );
+            let options = "StrictHostKeyChecking no\nUserKnownHostsFile /dev/null\nLogLevel ERROR\nConnectTimeout 90\n";
             std::fs::write(lab.root(host).join("root/.ssh/config"), options).unwrap();
         }
         std::fs::write(lab.root("d").join("etc/krb5.conf"), KRB5_CONF).unwrap();
@@ -84,7 +83,8 @@ impl Office {
     }
 
     fn wait_for_guest(&self) {
-        self.lab.wait("the guest", |_| self.try_run("true").is_ok());
+        let probe = format!("ssh {SOON} {} true", FLOATING[0]);
+        self.lab.wait("the guest", |lab| lab.try_on("d", &probe).is_ok());
     }
 
     fn wait_for_status(&self, text: &str) -> String {
@@ -99,7 +99,7 @@ impl Office {
 
     /// The most that the guest's wall clock can be wrong by. Only a quick answer makes that small.
     fn clock_error_s(&self) -> Option<f64> {
-        let said = format!("ssh {} 'read line; date +%s.%N'", FLOATING[0]);
+        let said = format!("ssh {SOON} {} 'read line; date +%s.%N'", FLOATING[0]);
         let both = self
             .lab
             .try_on(

@@ -108,6 +108,8 @@ fn outputs_that_wait_for_votes_come() {
     (0..3).for_each(|_| lab.goes_on(&conversation));
 
     let transcript = assert_whole(conversation);
+    let gap = transcript.longest_gap(None);
+    assert!(gap < Duration::from_secs(5), "{gap:?}");
     assert!(
         took < Duration::from_secs(6),
         "two rounds of echoes and a failover took {took:?}"

@@ -62,7 +62,6 @@ fn a_taken_port_is_named(lab: &Lab) {
     refuses(lab, "b", "quorate check --json", "has failed again");
 }
 
-/// The witness's verdict is about the store, whose member is back before its node.
 #[test]
 fn two_nodes_and_a_witness_beside_debians_own_etcd() {
     let Some(mut lab) = Lab::boot_all(Layout::Floating) else {

@@ -13,7 +13,7 @@ use quorate_guest::settings::Config;
 use quorate_protocol::replica::OWED_NS_MAX;
 
 /// With a smaller lag the machine's time stays, which is the same on all hosts at once.
-const LAG_NS_MIN: u64 = 2_000_000_000;
+const LAG_NS_MIN: u64 = 1_000_000_000;
 
 /// Where the node of `config` keeps them.
 #[must_use]

@@ -72,7 +72,7 @@ dependencies:
 	@tests/suite/dependencies restore
 
 bench: install-test-all web test-guests guest-debian
-	$(CARGO) bench --workspace --bench figures
+	$(CARGO) bench --bench figures
 
 check: dependencies install-lint
 	tests/lint/run

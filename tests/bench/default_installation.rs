@@ -130,25 +130,26 @@ fn power_gap(lab: &mut Lab) -> Duration {
 
 pub fn measure(figures: &mut Figures) {
     let booted = Booted::with_empty_disk();
-    let cluster = |round: &mut Figures, (side, store): (&str, StoreKind), program: Program| {
-        let lab = start(&booted.setup(store, program));
-        measure_network(round, side, FLOATING);
-        round.add(&format!("{side}_disk_mb_s"), written_mb_s(&lab));
-        round.add(&format!("{side}_backup_mb_s"), backup_mb_s(&lab));
-        finish(&lab);
-    };
     figures.medians("default", ROUNDS, |round| {
-        let [built_in, postgres] = STORES;
-        over_release::measure(round, |side, program| cluster(side, built_in, program));
-        apart(|| cluster(round, postgres, None));
+        over_release::measure(round, |side, program| {
+            let lab = start(&booted.setup(StoreKind::BuiltIn, program));
+            measure_network(side, "default", FLOATING);
+            side.add("default_disk_mb_s", written_mb_s(&lab));
+            side.add("default_backup_mb_s", backup_mb_s(&lab));
+            finish(&lab);
+        });
+        apart(|| {
+            let lab = start(&booted.setup(StoreKind::Postgres, None));
+            measure_network(round, "pc_postgres", FLOATING);
+            finish(&lab);
+        });
         let parts = debian_on(BOARD).parts(Boot::Services);
         apart(|| beside_qemu(&parts, || measure_network(round, "pc_qemu", GUEST)));
-        for (figure, unit) in [("ldap", "p50_ms"), ("in", "mb_s"), ("out", "mb_s"), ("disk", "mb_s")] {
+        for (figure, unit) in [("ldap", "p50_ms"), ("in", "mb_s"), ("out", "mb_s")] {
             for peer in ["postgres", "qemu"] {
-                let of = |side: &str| round.get(&format!("{side}_{figure}_{unit}"));
-                if let Some((own, other)) = of("default").zip(of(&format!("pc_{peer}"))) {
-                    round.add(&format!("default_{figure}_over_{peer}"), own / other);
-                }
+                let of = |side: &str| round.get(&format!("{side}_{figure}_{unit}")).unwrap();
+                let ratio = of("default") / of(&format!("pc_{peer}"));
+                round.add(&format!("default_{figure}_over_{peer}"), ratio);
             }
         }
     });

@@ -1,4 +1,4 @@
-//! The thirty programs of [`native`](crate::native) on one node of this build, and on one of the latest release.
+//! Eighteen of the programs of [`native`](crate::native) on one node of this build, and on one of the latest release.
 
 use harness::lab::guests::in_default_guest;
 use harness::lab::{Lab, Setup, StoreKind};
@@ -14,7 +14,7 @@ const ROUNDS: usize = 5;
 
 pub fn measure(figures: &mut Figures) {
     let (release, mut ratios) = (latest_program(), Vec::new());
-    for programs in Programs::of_pc() {
+    for programs in [Programs::workbench(), Programs::servers()] {
         let booted = Booted::with_disk(&programs.disk);
         let of = |program: Program, turn: &Turn| {
             let setup = Setup {

@@ -101,11 +101,7 @@ pub struct Programs {
 }
 
 impl Programs {
-    pub fn of_pc() -> [Programs; 3] {
-        [Programs::workbench(), Programs::servers(), Programs::variety()]
-    }
-
-    fn workbench() -> Programs {
+    pub fn workbench() -> Programs {
         let archive = |architecture| built_with("tests/guests/debian/workbench", &[architecture]);
         let own = archive(if cfg!(target_arch = "x86_64") { "amd64" } else { "arm64" });
         Programs {
@@ -116,7 +112,7 @@ impl Programs {
         }
     }
 
-    fn servers() -> Programs {
+    pub fn servers() -> Programs {
         let directory = built_with("tests/guests/debian/servers", &[]);
         let prepare = "./pgbench --initialize";
         Programs {
@@ -160,7 +156,8 @@ impl Programs {
 }
 
 pub fn measure(figures: &mut Figures) {
-    let ratios = Programs::of_pc().map(|programs| programs.over_host()).concat();
+    let all = [Programs::workbench(), Programs::servers(), Programs::variety()];
+    let ratios = all.map(|programs| programs.over_host()).concat();
     record(figures, &ratios);
     let first_eighteen = &ratios[..WORKS.len() + SERVERS.len()];
     figures.add(

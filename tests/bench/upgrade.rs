@@ -1,6 +1,6 @@
 //! How long a client of Debian's directory waits when all nodes switch to another version.
 //!
-//! One LDAP connection lives through ten upgrades and ten rollbacks. The versions are one program in two folders.
+//! One LDAP connection lives through five upgrades and five rollbacks. The versions are one program in two folders.
 
 use std::time::{Duration, Instant};
 
@@ -35,7 +35,7 @@ fn side(figures: &mut Figures, program: Program) {
     let client = search_at_most(PER_S, EXTERNAL);
     std::thread::sleep(Duration::from_secs(3));
     let mut times = Vec::new();
-    for version in ["2.0", "1.0"].repeat(rounds(10)) {
+    for version in ["2.0", "1.0"].repeat(rounds(5)) {
         let began = Instant::now();
         lab.prints(0, &["upgrade", "--try", version]);
         let tried = Instant::now();

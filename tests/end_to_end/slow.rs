@@ -85,7 +85,7 @@ fn a_snapshot_has_the_real_time_after_a_pause_that_is_not_made_up() {
     lab.wait_answering();
     let before = now_ns().map(|ns| ns - 1_000_000_000); // the time of the entry before counts
     lab.prints(0, &["snapshot", "create", "late"]);
-    let real = before..now_ns();
+    let real = before..now_ns().map(|ns| ns + 100_000_000); // an idle guest's entry ends up to a step in the future
     eprintln!("created at {:?}, really in {real:?}", created_ns(&lab, 0));
     for index in 0..3 {
         lab.wait("the real time", || real.contains(&created_ns(&lab, index)));

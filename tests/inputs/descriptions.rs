@@ -301,6 +301,10 @@ fn a_machine_that_cannot_be_whole_is_refused() {
         site.write(file, &text);
         says(site.imported(file), words, &text);
     }
+    let (_, undeclared) = VMX.split_once('\n').unwrap();
+    let (before, after) = undeclared.split_once("data.vmdk").unwrap();
+    site.write("a", [before.as_bytes(), b"d\xe4ta.vmdk", after.as_bytes()].concat());
+    says(site.imported("a"), "not beside it|as UTF-8", "Latin-1");
 }
 
 #[test]

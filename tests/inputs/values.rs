@@ -48,7 +48,7 @@ const WORDS: [(&str, &str, &str); 13] = [
 #[test]
 fn a_value_means_what_its_clean_form_means() {
     let site = Site::new();
-    let (key, saved_key) = (format!("['{SSH_KEY}']"), format!("\"{SSH_KEY}\\r\\n\""));
+    let (key, saved_key) = (format!("['{SSH_KEY}']"), format!("\"\u{feff}{SSH_KEY}\\r\\n\""));
     let others = [
         ("cluster.guest.ram_mb", "2048", "'2048'"),
         ("cluster.checkpoint.keep_mb", "10737", "'10GiB'"),

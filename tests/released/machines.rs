@@ -290,7 +290,7 @@ fn a_conversion_that_cannot_finish_changes_nothing() {
     );
     refused(
         "db migrate --others-later",
-        64,
+        65,
         &["seconds", "would be lost", "--accept-data-loss"],
     );
     refused("db migrate --dry-run --accept-data-loss", 0, &["tiny can be converted"]);

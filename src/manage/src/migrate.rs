@@ -135,7 +135,7 @@ fn explained(error: ConvertError, state: &str) -> Failure {
             Failure::new(Exit::Data, what, "restore the database from a backup")
         }
         ConvertError::WouldLose(_) => Failure::new(
-            Exit::Usage,
+            Exit::Data,
             what,
             "name that program with --old-program PATH, or add --accept-data-loss",
         ),

@@ -276,8 +276,8 @@ fn clean(path: &str, key: &str, written: &str) -> Result<String, SpellingError> 
         "blake3" | "dns" | "external" | "gateway" | "gateway_mac" | "guest" | "key" | "mac" | "prefix" => {
             text.to_owned()
         }
-        // A key's other spaces are on the guest's disk, which must stay the same.
-        "ssh_keys" => written.trim_matches(['\r', '\n']).to_owned(),
+        // A key's other spaces are on the guest's disk, which must stay the same. Stored settings can have the mark of a pasted file.
+        "ssh_keys" => written.trim_matches(['\u{feff}', '\r', '\n']).to_owned(),
         _ if WORDS.contains(&key) => text.to_ascii_lowercase().replace('_', "-"),
         _ if key.ends_with("_mb") => mebibytes(text).map_err(Wrong)?.to_string(),
         _ if key.contains("_bytes_") => size(text, 0)

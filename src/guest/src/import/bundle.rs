@@ -118,10 +118,8 @@ fn in_archive(archive: &Archive, drive: &Drive, whole: &Disk) -> Result<Disk, Co
 fn beside(description: &mut Description, own: &Path) -> Result<Vec<(Disk, Drive)>, ConfigError> {
     let (directory, is_of_host) = (own.parent().unwrap_or(Path::new("")), description.is_of_host);
     let lacks = |name: &String| {
-        let fix = match name.contains(char::REPLACEMENT_CHARACTER) {
-            true => "save the description as UTF-8",
-            false => "put that file into the description's directory; a symbolic link must not lead out of it",
-        };
+        let fix = "put that file into the description's directory; a symbolic link must not lead out of it. \
+                   If the name looks wrong, save the description as UTF-8";
         unusable(own, format!("it names the disk {name:?}, which is not beside it"), fix)
     };
     let (mut drives, mut names) = (Vec::new(), Names::new());

@@ -14,6 +14,8 @@ use quorate_protocol::replica::OWED_NS_MAX;
 
 /// With a smaller lag the machine's time stays, which is the same on all hosts at once.
 const LAG_NS_MIN: u64 = 1_000_000_000;
+/// How long a node may take to learn of a snapshot.
+const DELAY_NS_MAX: u64 = 2_000_000_000;
 
 /// Where the node of `config` keeps them.
 #[must_use]
@@ -81,5 +83,5 @@ impl SnapshotTimes {
 
 /// The log's time leaves out only so much.
 fn is_possible(&(logged, real): &(u64, u64)) -> bool {
-    real.abs_diff(logged) <= OWED_NS_MAX + LAG_NS_MIN
+    real.abs_diff(logged) <= OWED_NS_MAX + DELAY_NS_MAX
 }

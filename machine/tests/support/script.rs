@@ -17,6 +17,8 @@ pub fn typed(text: &str) -> Input {
 /// An entry's grant. Firmware waits for keys in loops, so a guest with few instructions a second gets on sooner.
 const ENTRY_NS: u64 = 50 * MS;
 const ENTRY_TICKS: u64 = 5 * MS;
+/// So many entries after each cut are disturbed. A disturbed engine does little but translate, so a long boot has calm stretches.
+const DISTURBED_ENTRIES: usize = 31;
 
 /// The machine as another node gets it: as a whole, or in parts from a checkpoint.
 pub fn again(definition: &Definition, machine: &mut Machine, as_a_whole: bool) -> Machine {
@@ -70,10 +72,12 @@ pub fn play(
             let outputs = machine.apply(&Entry { inputs, grant });
             text.extend(outputs.serial.iter().map(|part| String::from_utf8_lossy(&part.bytes)));
             digests.push(machine.current_digest());
-            assert!(digests.len() < 3000, "no {awaited:?} in:\n{text}");
+            assert!(digests.len() < 9000, "no {awaited:?} in:\n{text}");
             if digests.len().is_multiple_of(cut) {
                 machine = again(definition, &mut machine, digests.len().is_multiple_of(2));
                 machine.disturb(disturbance);
+            } else if digests.len() % cut == DISTURBED_ENTRIES {
+                machine.disturb(None);
             }
             inputs = Vec::new();
         }

@@ -11,8 +11,8 @@ use crate::support::{built, skip};
 
 const UEFI: (&str, &str) = ("/usr/share/qemu-efi-aarch64/QEMU_EFI.fd", "qemu-efi-aarch64");
 const BIOS: (&str, &str) = ("/usr/share/seabios/bios-256k.bin", "seabios");
-/// What the installer asks for, or it saves memory and speaks English only.
-const RAM_BYTES: u64 = 512 << 20;
+/// With less, the installer for PCs saves memory and speaks English only.
+const RAM_BYTES: u64 = 1 << 30;
 /// Entries between two cuts.
 const CUT: usize = 199;
 

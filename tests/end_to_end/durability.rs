@@ -184,9 +184,11 @@ fn space_comes_back(lab: &Lab) {
     lab.wait_for_checkpoint();
     lab.prints(0, &["snapshot", "create", "large"]);
     in_default_guest("rm /srv/fio/large; sync; fstrim /srv/fio");
-    (0..=KEPT).for_each(|_| lab.wait_for_checkpoint());
+    lab.wait_for_checkpoints(KEPT + 1);
     let with_draft = all();
     lab.prints(0, &["snapshot", "delete", "large"]);
+    // The kept checkpoints still have the snapshot, and an idle guest needs no new ones.
+    lab.wait_for_checkpoints(KEPT + 1);
     let is_back = || all().iter().zip(with_draft).all(|(now, before)| now + 300 <= before);
     lab.cluster.wait_for("the space", ROUND_WITHIN, is_back).unwrap();
     eprintln!(

@@ -205,7 +205,8 @@ fn the_program_explains_entries() {
         assert!(output.status.success(), "{output:?}");
         String::from_utf8(output.stdout).unwrap()
     };
-    let typed = show(40, &[]);
+    assert!(!(show(40, &[]) + &show(40, &["--json"])).contains("uptime"));
+    let typed = show(40, &["--typed"]);
     for word in [
         "entry 40 of term 1, id ",
         "ends at 2026-11-28T07:00:00.080000000Z, 2.000 ms after its predecessor",

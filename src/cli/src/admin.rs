@@ -1,6 +1,5 @@
 //! Commands that ask the running node: digest, capture, reset, shutdown.
 
-use std::fs::File;
 use std::io::{self, IsTerminal, Read, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -155,7 +154,7 @@ pub(super) fn capture(
         Failure::io(
             &error,
             what,
-            "name a file in a writable directory, or - for standard output",
+            "name a new file in a writable directory, or - for standard output",
         )
     };
     // Connected first: without a node there is no empty file.
@@ -163,7 +162,7 @@ pub(super) fn capture(
     let mut file: Box<dyn Write> = if to_stdout {
         Box::new(io::stdout())
     } else {
-        Box::new(File::create(&arguments.file).map_err(failed)?)
+        Box::new(quorate_host::private::file(&arguments.file).map_err(failed)?)
     };
     if let Some(duration) = arguments.duration {
         let input = stream.input().map_err(failed)?;

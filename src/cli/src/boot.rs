@@ -1,8 +1,6 @@
 //! `quorate boot`: boot the guest once, by itself, and save it.
 
-use std::fs::Permissions;
 use std::io::{self, Write};
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -76,11 +74,7 @@ fn beside(path: &Path) -> io::Result<NamedTempFile> {
     if path.symlink_metadata().is_ok() {
         return Err(nix::errno::Errno::EEXIST.into());
     }
-    let readable = Permissions::from_mode(0o666);
-    Builder::new()
-        .prefix(UNFINISHED)
-        .permissions(readable)
-        .tempfile_in(path.with_file_name("."))
+    Builder::new().prefix(UNFINISHED).tempfile_in(path.with_file_name("."))
 }
 
 /// Runs until the text was shown and the guest rests; returns the instructions executed.

@@ -302,6 +302,10 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
                 };
             }
         };
+    // The demo builds guests and runs a database as another user.
+    if !matches!(cli.command, Command::Demo(_) | Command::Man { .. }) {
+        quorate_host::private::by_default();
+    }
     let own =
         settings(cli.config.as_deref(), cli.machine.as_deref()).map(|file| member::witness_file(&file).unwrap_or(file));
     let has_default = own.as_ref().is_ok_and(|file| file.exists());
@@ -335,7 +339,7 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         return Exit::Done.into();
     };
     if !failure.is_told() {
-        logging::say(Level::ERROR, &failure);
+        logging::say(Level::ERROR, output::printable(&failure.to_string()));
     }
     let exit_code = failure.exit as u8;
     command

@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use indicatif::ProgressBar;
 use quorate_guest::copy::holders;
-use quorate_guest::explain::{describe, explain};
+use quorate_guest::explain::{Typed, describe, explain};
 use quorate_guest::settings::{Cluster, Config};
 use quorate_manage::waiting::runtime;
 use quorate_protocol::log::signing::PublicKeys;
@@ -37,6 +37,19 @@ pub(super) struct StoreArgs {
     time_limit: Duration,
 }
 
+#[derive(Debug, Args)]
+pub(super) struct TypedArgs {
+    /// Also print the text that was typed at the serial console, which may contain passwords
+    #[arg(long)]
+    typed: bool,
+}
+
+impl TypedArgs {
+    fn get(&self) -> Typed {
+        if self.typed { Typed::Shown } else { Typed::Hidden }
+    }
+}
+
 #[derive(Debug, Subcommand)]
 pub(super) enum LogCommand {
     /// Print the last entries of the replicated log
@@ -49,6 +62,8 @@ pub(super) enum LogCommand {
         /// Keep printing new entries
         #[arg(long, short)]
         follow: bool,
+        #[command(flatten)]
+        typed: TypedArgs,
         /// Print one JSON object per line
         #[arg(long)]
         json: bool,
@@ -59,6 +74,8 @@ pub(super) enum LogCommand {
         store: StoreArgs,
         /// The entry's index, which is its position in the log
         index: u64,
+        #[command(flatten)]
+        typed: TypedArgs,
         /// Print the entry as JSON
         #[arg(long)]
         json: bool,
@@ -144,20 +161,26 @@ pub(super) fn log(command: &LogCommand, config: impl FnOnce() -> Result<Config, 
             store,
             lines,
             follow,
+            typed,
             json,
         } => {
             let target = store.target(config)?;
-            runtime()?.block_on(tail(&target, *lines, *follow, *json))
+            runtime()?.block_on(tail(&target, *lines, *follow, typed.get(), *json))
         }
-        LogCommand::Show { store, index, json } => {
+        LogCommand::Show {
+            store,
+            index,
+            typed,
+            json,
+        } => {
             let target = store.target(config)?;
-            runtime()?.block_on(show(&target, Index(*index), *json))
+            runtime()?.block_on(show(&target, Index(*index), typed.get(), *json))
         }
         LogCommand::Verify { store, json } => verify(&store.target(config)?, *json, None),
     }
 }
 
-async fn tail(target: &Target, lines: u32, follow: bool, json: bool) -> Result<(), Failure> {
+async fn tail(target: &Target, lines: u32, follow: bool, typed: Typed, json: bool) -> Result<(), Failure> {
     let log = target.open().await?;
     let head = log.head().await?;
     let mut from = Index((head.index.0 + 1).saturating_sub(u64::from(lines)));
@@ -182,7 +205,7 @@ async fn tail(target: &Target, lines: u32, follow: bool, json: bool) -> Result<(
         let rows = log.tail(from, PAGE).await?;
         let quiet = rows.is_empty();
         for row in &rows {
-            before = Some(print_row(row, before, &target.nodes, json)?);
+            before = Some(print_row(row, before, &target.nodes, typed, json)?);
             from = row.index.next();
         }
         match (quiet, follow) {
@@ -193,7 +216,7 @@ async fn tail(target: &Target, lines: u32, follow: bool, json: bool) -> Result<(
     }
 }
 
-async fn show(target: &Target, index: Index, json: bool) -> Result<(), Failure> {
+async fn show(target: &Target, index: Index, typed: Typed, json: bool) -> Result<(), Failure> {
     let log = target.open().await?;
     let first = Index(index.0.saturating_sub(1));
     let rows = log.read_range(first, 2).await?;
@@ -207,7 +230,7 @@ async fn show(target: &Target, index: Index, json: bool) -> Result<(), Failure> 
     };
     let before = rows.iter().find(|row| row.index < index).map(decode).transpose()?;
     let before = before.map(|entry| entry.grant.until);
-    let explained = explain(&decode(row)?, before, row.entry.len(), &target.nodes);
+    let explained = explain(&decode(row)?, before, row.entry.len(), &target.nodes, typed);
     let text = if json {
         serde_json::to_string(&explained).expect("an explanation has string keys and no custom code")
     } else {
@@ -217,9 +240,15 @@ async fn show(target: &Target, index: Index, json: bool) -> Result<(), Failure> 
 }
 
 /// Prints an entry; returns the agreed time at its end.
-fn print_row(row: &Row, before: Option<AgreedTime>, nodes: &[String], json: bool) -> Result<AgreedTime, Failure> {
+fn print_row(
+    row: &Row,
+    before: Option<AgreedTime>,
+    nodes: &[String],
+    typed: Typed,
+    json: bool,
+) -> Result<AgreedTime, Failure> {
     let entry = decode(row)?;
-    let described = describe(&entry, before);
+    let described = describe(&entry, before, typed);
     let text = if json {
         serde_json::to_string(&described).expect("a description has string keys and no custom code")
     } else {

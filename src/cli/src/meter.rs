@@ -12,7 +12,7 @@ const LINE_EVERY: Duration = Duration::from_secs(5);
 
 pub(crate) fn show(work: String) -> Meter {
     let bar = crate::output::progress("", 0)
-        .with_message(work)
+        .with_message(crate::output::printable(&work))
         .with_finish(ProgressFinish::AndClear);
     let next_line = Cell::new(LINE_EVERY);
     Box::new(move |bytes| {

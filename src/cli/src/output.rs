@@ -17,6 +17,11 @@ const COLUMNS: u16 = 100;
 const COMMAND_BYTES_MAX: usize = 56;
 const UNBROKEN_SPACE: &str = "\u{a0}";
 
+/// `text` without what would control a terminal. Messages quote the names of files, which a stranger may have chosen.
+pub(crate) fn printable(text: &str) -> String {
+    text.replace(|it: char| it.is_control() && !['\n', '\t'].contains(&it), "\u{fffd}")
+}
+
 /// Writes to standard output. A reader that went away (`quorate status | head`) is no failure.
 pub(crate) fn print(bytes: &[u8]) -> Result<(), Failure> {
     let mut stdout = io::stdout().lock();
@@ -65,7 +70,7 @@ pub(crate) fn findings_table(findings: &[Finding]) -> String {
             true => finding.found.clone(),
             false => format!("{}\nfix: {}", finding.found, finding.remedy),
         };
-        table.add_row([&finding.about, verdict, &with_whole_commands(&text)]);
+        table.add_row([&finding.about, verdict, &with_whole_commands(&printable(&text))]);
     }
     format!("{}\n", table.trim_fmt().replace(UNBROKEN_SPACE, " "))
 }
@@ -127,11 +132,11 @@ pub(crate) struct Terminal;
 
 impl Reporter for Terminal {
     fn step(&self, text: &str) -> Result<(), Failure> {
-        print(text.as_bytes())
+        print(printable(text).as_bytes())
     }
 
     fn note(&self, line: &str) {
-        eprintln!("{line}");
+        eprintln!("{}", printable(line));
     }
 
     fn ask(&self, question: &str) -> Option<String> {

@@ -10,6 +10,7 @@ pub mod durable;
 pub mod failure;
 pub mod lifetime;
 pub mod mounts;
+pub mod private;
 pub mod recorder;
 pub mod rights;
 pub mod space;

@@ -1,10 +1,9 @@
 //! How a process reaches this host's recorder: it asks at the socket in `STATE_DIR/MACHINE.events`, or leaves a note in `inbox` there.
 
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::net::Shutdown;
 use std::os::fd::AsRawFd;
-use std::os::unix::fs::DirBuilderExt;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
@@ -41,7 +40,7 @@ impl Directory {
     pub fn create(&self) -> io::Result<()> {
         [self.0.clone(), self.inbox()]
             .iter()
-            .try_for_each(|path| match DirBuilder::new().mode(0o700).create(path) {
+            .try_for_each(|path| match crate::private::directory(path) {
                 Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
                 made => made,
             })

@@ -168,7 +168,7 @@ fn write_all(
 fn write(disk: &Overlay, path: &Path, format: Format) -> Result<(), Failure> {
     let _ = fs::remove_file(path); // there is one only after an interruption
     let (file, progress) = (
-        crate::install::create(path, 0o600)?,
+        quorate_host::private::file(path).map_err(at(path))?,
         progress("writing a disk", disk.bytes()),
     );
     let shown = Cell::new(0);

@@ -117,7 +117,8 @@ fn run_until(
         let (shared, damaged) = open(site, hosts).map_err(failed)?;
         let mut saver = save::Saver::new(&shared, &damaged);
         let listener = directory.socket(|path| {
-            UnixListener::bind(&path).or_else(|_| fs::remove_file(&path).and_then(|()| UnixListener::bind(&path)))
+            let _ = fs::remove_file(&path); // that of an earlier recorder
+            UnixListener::from_std(quorate_host::private::socket(path.as_ref())?)
         });
         let server = spawn_local(server::serve(Rc::clone(&shared), listener.map_err(failed)?));
         spawn_local(gossip(Rc::clone(&shared)));

@@ -77,7 +77,7 @@ pub(super) struct NewFile {
 impl NewFile {
     /// Makes it.
     pub(super) fn create(path: &Path) -> Result<NewFile, Failure> {
-        match File::options().read(true).write(true).create_new(true).open(path) {
+        match quorate_host::private::file(path) {
             Ok(file) => Ok(NewFile {
                 path: path.to_owned(),
                 file,

@@ -2,7 +2,6 @@
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Read, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
@@ -13,7 +12,7 @@ use super::{BackupError, at};
 /// Writes a new file, and returns what [`confirm`] needs.
 pub(super) fn write(path: &Path, bytes: &[u8]) -> Result<blake3::Hash, BackupError> {
     let write = || {
-        let mut file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
+        let mut file = quorate_host::private::file(path)?;
         file.write_all(bytes)?;
         uncache(&file); // the disk begins to write
         Ok(nix::unistd::close(file)?)

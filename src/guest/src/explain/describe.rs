@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use quorate_protocol::log::{Act, AgreedTime, Entry, Index, Input, Payload};
+use quorate_protocol::log::{Act, ActRef, AgreedTime, Entry, Index, Input, Payload};
 use serde::Serialize;
 use uuid::Uuid;
 
@@ -50,9 +50,28 @@ pub struct DescribedInput {
     pub detail: String,
 }
 
+/// Whether the text that was typed at a serial port is shown. It may be a password.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Typed {
+    /// Only its length.
+    Hidden,
+    /// The user has asked for it.
+    Shown,
+}
+
+impl Typed {
+    /// What follows the words on `payload`.
+    pub(super) fn of(self, payload: &Payload) -> String {
+        match (self, payload.act()) {
+            (Typed::Shown, Some(ActRef::Type { bytes, .. })) => format!(": \"{}\"", bytes.escape_ascii()),
+            _ => String::new(),
+        }
+    }
+}
+
 /// Describe an entry; `before` is the agreed time at the end of its predecessor, if known.
 #[must_use]
-pub fn describe(entry: &Entry, before: Option<AgreedTime>) -> Described {
+pub fn describe(entry: &Entry, before: Option<AgreedTime>, typed: Typed) -> Described {
     Described {
         index: entry.index.0,
         term: entry.term.0,
@@ -63,19 +82,15 @@ pub fn describe(entry: &Entry, before: Option<AgreedTime>) -> Described {
         until_ns: entry.grant.until.0,
         grant_us: before.map(|before| entry.grant.until.0.saturating_sub(before.0) / 1000),
         config: entry.config.map(hex::encode),
-        inputs: entry.inputs.iter().map(describe_input).collect(),
+        inputs: entry.inputs.iter().map(|input| describe_input(input, typed)).collect(),
     }
 }
 
-fn describe_input(input: &Input) -> DescribedInput {
+fn describe_input(input: &Input, typed: Typed) -> DescribedInput {
     let (kind, bytes, detail) = match &input.payload {
         Payload::Frame { nic: 0, bytes, .. } => ("frame", bytes.len(), String::new()),
         Payload::Frame { nic, bytes, .. } => ("frame", bytes.len(), format!("NIC {nic}")),
-        Payload::Serial { port, bytes } => (
-            "serial",
-            bytes.len(),
-            format!("port {port}: \"{}\"", bytes.escape_ascii()),
-        ),
+        Payload::Serial { port, bytes } => ("serial", bytes.len(), format!("port {port}")),
         Payload::Seat(input) => ("seat", 0, input.to_string()),
         Payload::Upgrade(step) => ("upgrade", 0, step.to_string()),
         Payload::Tried { finding, .. } => ("tried", 0, finding.to_string()),
@@ -133,7 +148,7 @@ fn describe_input(input: &Input) -> DescribedInput {
         sequence: id.sequence,
         kind,
         bytes,
-        detail,
+        detail: detail + &typed.of(&input.payload),
     }
 }
 
@@ -247,7 +262,7 @@ mod test {
             until: AgreedTime(1_700_000_000_001_500_000),
         };
         let entry = Entry::after(&genesis, Term(5), 1, inputs, grant);
-        let described = describe(&entry, Some(genesis.grant.until));
+        let described = describe(&entry, Some(genesis.grant.until), Typed::Shown);
         let chain = hex::encode(entry.chain.0);
         assert_eq!(
             described.to_string(),
@@ -263,6 +278,10 @@ mod test {
         let json = serde_json::to_value(&described).unwrap();
         assert_eq!((&json["chain"], &json["grant_us"]), (&chain.into(), &1500.into()));
         assert_eq!(json["inputs"][0]["kind"], "frame");
-        assert!(describe(&genesis, None).to_string().contains("genesis of abababababab"));
+        assert!(
+            describe(&genesis, None, Typed::Hidden)
+                .to_string()
+                .contains("genesis of abababababab")
+        );
     }
 }

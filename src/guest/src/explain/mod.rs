@@ -12,8 +12,8 @@ use std::fmt;
 
 use serde::Serialize;
 
-pub use describe::describe;
 pub(crate) use describe::{Described, DescribedInput};
+pub use describe::{Typed, describe};
 pub use packet::packet;
 pub use time::rfc3339;
 
@@ -49,16 +49,22 @@ struct Meaning {
 /// Explains an entry that takes `stored_bytes`; `before` is the end of its predecessor, `nodes` are the nodes' names by
 /// their ids, as far as known.
 #[must_use]
-pub fn explain(entry: &Entry, before: Option<AgreedTime>, stored_bytes: usize, nodes: &[String]) -> Explained {
+pub fn explain(
+    entry: &Entry,
+    before: Option<AgreedTime>,
+    stored_bytes: usize,
+    nodes: &[String],
+    typed: Typed,
+) -> Explained {
     let since_previous_ns = before.map(|before| entry.grant.until.0.saturating_sub(before.0));
     let kips = |ns: u64| u128::from(entry.grant.ticks) * 1_000_000 / u128::from(ns);
     let grant_kips = since_previous_ns.filter(|ns| *ns > 0).map(kips);
     let meaning = entry.inputs.iter().map(|input| Meaning {
         node: name(input.id.origin, nodes).cloned(),
-        text: meaning(&input.payload, nodes),
+        text: meaning(&input.payload, nodes) + &typed.of(&input.payload),
     });
     Explained {
-        described: describe(entry, before),
+        described: describe(entry, before, typed),
         until: rfc3339(entry.grant.until),
         since_previous_ns,
         grant_kips: grant_kips.and_then(|kips| u64::try_from(kips).ok()),
@@ -80,7 +86,7 @@ fn meaning(payload: &Payload, nodes: &[String]) -> String {
     match payload {
         Payload::Frame { nic: 0, bytes, .. } => packet(bytes),
         Payload::Frame { nic, bytes, .. } => format!("at NIC {nic}: {}", packet(bytes)),
-        Payload::Serial { port, bytes } => format!("typed at serial port {port}: \"{}\"", bytes.escape_ascii()),
+        Payload::Serial { port, .. } => format!("typed at serial port {port}"),
         Payload::Seat(input) => format!("keys and pointer at {input}"),
         Payload::Upgrade(step) => format!("the machine {step}"),
         Payload::Tried { finding, .. } => format!("its result of the shadow run: {finding}"),
@@ -222,7 +228,7 @@ mod test {
         };
         let entry = Entry::after(&genesis, Term(5), 1, inputs.collect(), grant);
         let names = ["a", "b", "c"].map(str::to_owned);
-        let explained = explain(&entry, Some(genesis.grant.until), 143, &names);
+        let explained = explain(&entry, Some(genesis.grant.until), 143, &names, Typed::Shown);
         assert_eq!(
             explained.to_string(),
             format!(
@@ -258,18 +264,18 @@ mod test {
         );
         assert_eq!(json["inputs"][3]["detail"], "ready: 0, 2 of 3");
 
-        let first = explain(&genesis, None, 90, &[]).to_string();
+        let first = explain(&genesis, None, 90, &[], Typed::Hidden).to_string();
         assert!(
             first.contains("genesis: the machine is powered on; settings abababab"),
             "{first}"
         );
         assert!(first.ends_with("90 bytes in the database, no inputs"), "{first}");
-        let unnamed = explain(&entry, None, 143, &[]).to_string();
+        let unnamed = explain(&entry, None, 143, &[], Typed::Hidden).to_string();
         assert!(
             unnamed.contains("frame from node 2 (3.1)") && unnamed.contains("are sent by 0, 2"),
             "{unnamed}"
         );
-        let still = explain(&entry, Some(entry.grant.until), 143, &[]);
+        let still = explain(&entry, Some(entry.grant.until), 143, &[], Typed::Hidden);
         assert_eq!(still.grant_kips, None, "no time passes");
     }
 }

@@ -16,11 +16,11 @@
 use std::fs;
 use std::io::{self, Write};
 use std::net::{Ipv4Addr, Ipv6Addr, TcpListener};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use ipnetwork::Ipv6Network;
+use quorate_host::private;
 use quorate_protocol::log::{Entry, Log, LogError};
 use quorate_store as store;
 use quorate_store::Missing;
@@ -109,7 +109,7 @@ pub fn create(rebuilt: &mut Rebuilt, cluster: &Cluster, plan: &Plan) -> Result<F
         let path = std::path::absolute(path).map_err(file_error(Path::new(path)))?;
         plan.store = format!("sqlite:{}", path.display());
     }
-    fs::create_dir(&plan.folder).map_err(file_error(&plan.folder))?;
+    private::directory(&plan.folder).map_err(file_error(&plan.folder))?;
     let made = make(rebuilt, cluster, &plan, &runtime);
     if made.is_err() {
         drop(fs::remove_dir_all(&plan.folder)); // ours, and half of it is of no use
@@ -146,7 +146,7 @@ fn make(
     let config_file = plan.folder.join("node.toml");
     write(&config_file, node_text(&plan.name, settings.networks.len()).as_bytes())?;
     let state_dir = plan.folder.join(STATE);
-    fs::create_dir(&state_dir).map_err(file_error(&state_dir))?;
+    private::directory(&state_dir).map_err(file_error(&state_dir))?;
 
     let config = Config::in_force(&config_file).map_err(ReplayError::from)?;
     let files = GuestFiles::open(&config.cluster).map_err(ReplayError::from)?;
@@ -261,12 +261,7 @@ fn tap_name(name: &str, nic: usize) -> String {
 
 /// A new file that only its owner reads: a guest's memory and a database's URL hold secrets.
 fn write(path: &Path, bytes: &[u8]) -> Result<(), ForkError> {
-    let options = fs::OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(path);
-    let written = options.and_then(|mut file| file.write_all(bytes).and_then(|()| file.sync_all()));
+    let written = private::file(path).and_then(|mut file| file.write_all(bytes).and_then(|()| file.sync_all()));
     written.map_err(file_error(path))
 }
 

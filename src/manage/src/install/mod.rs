@@ -26,12 +26,13 @@ pub(crate) use settings::{MachineSpec, NODE_KEY, NetworkSpec, NewNode};
 
 use std::fs::{self, File};
 use std::io::{self, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, chown, fchown, lchown};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, chown, fchown, lchown};
 use std::path::{Path, PathBuf};
 
 use nix::unistd::User;
 use quorate_guest::files::{disks, progress, unpacked};
 use quorate_guest::settings::{Config, ConfigError, Disk, Files, LoggedSettings, ROOT_KEY, ROOT_PUB, Witness};
+use quorate_host::private;
 use quorate_node::node::log_id;
 use quorate_recorder::site::Site;
 use toml::Table;
@@ -146,7 +147,7 @@ impl Staged {
             return Err(InstallError::Exists(there));
         }
         let user = User::from_name(USER).ok().flatten().ok_or(InstallError::NoUser)?;
-        fs::create_dir_all(SETTINGS).map_err(at(Path::new(SETTINGS)))?;
+        create_top(SETTINGS)?;
         let lock = File::open(SETTINGS).map_err(at(Path::new(SETTINGS)))?;
         lock.try_lock().map_err(|_| InstallError::Busy)?;
         [SETTINGS, STATE].map(Path::new).into_iter().for_each(remove_leftovers);
@@ -165,8 +166,7 @@ impl Staged {
             chown(&path, None, group).map_err(at(&path))?;
         }
         let secrets = root.join("secrets");
-        fs::create_dir(&secrets).map_err(at(&secrets))?;
-        fs::set_permissions(&secrets, PermissionsExt::from_mode(0o700)).map_err(at(&secrets))?;
+        private::directory(&secrets).map_err(at(&secrets))?;
         for (name, bytes) in &invitation.secrets {
             write(&secret_file(root, name), bytes, 0o600)?;
         }
@@ -306,6 +306,7 @@ impl Prepared {
     /// systemd would do that, too, but the node may be started without it.
     fn create_state_dir(&self) -> Result<&Path, InstallError> {
         let (state_dir, user) = (&self.config.state_dir, &self.staged.user);
+        create_top(STATE)?;
         fs::create_dir_all(state_dir).map_err(at(state_dir))?;
         chown(state_dir, Some(user.uid.as_raw()), Some(user.gid.as_raw())).map_err(at(state_dir))?;
         fs::set_permissions(state_dir, PermissionsExt::from_mode(0o750)).map_err(at(state_dir))?;
@@ -349,6 +350,7 @@ impl Prepared {
             &self.config.state_dir,
             &self.staged.machine,
         ));
+        create_top(STATE)?;
         fs::create_dir_all(&folder).map_err(at(&folder))?;
         self.share(&folder, 0o750)?;
         Ok(folder)
@@ -417,19 +419,21 @@ pub(crate) fn cluster_table(node_file: &Path) -> Result<(PathBuf, Table), Instal
     Ok((files.cluster_file().to_owned(), files.table))
 }
 
-/// A new file.
-pub fn create(path: &Path, mode: u32) -> Result<File, InstallError> {
-    File::options()
-        .write(true)
-        .create_new(true)
-        .mode(mode)
-        .open(path)
-        .map_err(at(path))
+fn write(path: &Path, bytes: &[u8], mode: u32) -> Result<(), InstallError> {
+    let write = |mut file: File| {
+        file.set_permissions(PermissionsExt::from_mode(mode))?;
+        file.write_all(bytes)?;
+        file.sync_all()
+    };
+    private::file(path).and_then(write).map_err(at(path))
 }
 
-fn write(path: &Path, bytes: &[u8], mode: u32) -> Result<(), InstallError> {
-    let mut file = create(path, mode)?;
-    file.write_all(bytes).and_then(|()| file.sync_all()).map_err(at(path))
+/// Creates the directory of all machines' settings or files, as the package does. The services must get through it.
+fn create_top(path: &str) -> Result<(), InstallError> {
+    match fs::create_dir(path).and_then(|()| fs::set_permissions(path, PermissionsExt::from_mode(0o755))) {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
+        created => created.map_err(at(Path::new(path))),
+    }
 }
 
 pub fn at(path: &Path) -> impl FnOnce(io::Error) -> InstallError {

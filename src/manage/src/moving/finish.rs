@@ -1,7 +1,7 @@
 //! `quorate db move --finish`: makes one host's settings and services fit the store that its node has gone to.
 
 use std::fs;
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, chown};
+use std::os::unix::fs::{MetadataExt, chown};
 use std::path::{Path, PathBuf};
 
 use quorate_guest::moving::MoveError;
@@ -147,7 +147,7 @@ fn write_store(node_file: &Path, config: &Config, notice: &MoveNotice) -> Result
     for (name, text) in &notice.files {
         if !secrets.exists() {
             let owner = key.metadata().map_err(at(key))?.uid();
-            let made = fs::DirBuilder::new().mode(0o700).create(&secrets);
+            let made = quorate_host::private::directory(&secrets);
             made.and_then(|()| chown(&secrets, Some(owner), None))
                 .map_err(at(&secrets))?;
         }

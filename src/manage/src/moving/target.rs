@@ -1,9 +1,8 @@
 //! The store that `quorate db move` names, and how the built-in one begins.
 
-use std::fs::File;
 use std::io::ErrorKind;
 use std::net::SocketAddr;
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
+use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -165,7 +164,7 @@ pub(super) fn announced(config: &Config) -> impl Iterator<Item = (MoveNotice, Ur
 pub(super) fn create_file(path: &Path, config: &Config) -> Result<(), Failure> {
     let create = || {
         let owner = config.state_dir.metadata()?;
-        let file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
+        let file = quorate_host::private::file(path)?;
         fchown(file, Some(owner.uid()), Some(owner.gid()))
     };
     match create() {

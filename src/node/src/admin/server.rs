@@ -1,9 +1,9 @@
 //! The server side: the socket, the limit on simultaneous clients, and one task for each client.
 
-use std::fs::{File, Permissions, TryLockError};
+use std::fs::{File, TryLockError};
 use std::future::Future;
 use std::io;
-use std::os::unix::fs::{FileTypeExt, PermissionsExt};
+use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -67,15 +67,13 @@ impl AdminServer {
             Ok(found) if !found.file_type().is_socket() => return Err(AdminError::NotASocket(path.to_owned())),
             _ => {}
         }
-        // Bound under another name and renamed, so that it is never there with wider permissions.
-        let fresh = beside(path, ".new");
-        match std::fs::remove_file(&fresh) {
+        match std::fs::remove_file(path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(failed(error)),
             _ => {}
         }
-        let listener = UnixListener::bind(&fresh).map_err(failed)?;
-        std::fs::set_permissions(&fresh, Permissions::from_mode(0o600)).map_err(failed)?;
-        std::fs::rename(&fresh, path).map_err(failed)?;
+        let listener = quorate_host::private::socket(path)
+            .and_then(UnixListener::from_std)
+            .map_err(failed)?;
         Ok(AdminServer {
             path: path.to_owned(),
             listener,

@@ -2,10 +2,10 @@
 //! own, so that neither TLS nor a flood of connections delays the node's main loop.
 
 use std::collections::VecDeque;
-use std::fs::{self, DirBuilder, Permissions};
+use std::fs;
 use std::io;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
-use std::os::unix::fs::{DirBuilderExt, FileTypeExt, PermissionsExt};
+use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -209,19 +209,11 @@ impl LocalSocket {
         if is_other || std::os::unix::net::UnixStream::connect(path).is_ok() {
             return Err(io::ErrorKind::AddrInUse.into());
         }
-        // Made in a closed folder, so that nobody connects before it has its permissions.
-        let folder = path.with_file_name(format!(".{:08x}", getrandom::u32().map_err(io::Error::other)?));
-        DirBuilder::new().mode(0o700).create(&folder)?;
-        let fresh = folder.join("s");
-        let bound = UnixListener::bind(&fresh).and_then(|listener| {
-            fs::set_permissions(&fresh, Permissions::from_mode(0o600))?;
-            fs::rename(&fresh, path)?;
-            Ok(LocalSocket {
-                path: path.to_owned(),
-                listener,
-            })
-        });
-        fs::remove_dir_all(&folder).and(bound)
+        let _ = fs::remove_file(path); // there is one only if its process was killed
+        Ok(LocalSocket {
+            path: path.to_owned(),
+            listener: UnixListener::from_std(quorate_host::private::socket(path)?)?,
+        })
     }
 
     /// The next connection. Cancel safe.

@@ -3,9 +3,8 @@
 //! Each node signs its own, and its key never leaves the host. An authority for all nodes would be less to accept, but any host could
 //! then pass for any site in that browser. The key is one of P-256: browsers take no Ed25519 in TLS.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use base64::Engine;
@@ -119,6 +118,6 @@ impl SelfSigned {
 
 fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let _ = fs::remove_file(path); // there is one only if it is of no use
-    let mut file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
+    let mut file = quorate_host::private::file(path)?;
     file.write_all(bytes).and_then(|()| file.sync_all())
 }

@@ -211,7 +211,8 @@ impl Session {
 impl fmt::Display for Act {
     fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Act::Type { port, bytes } => write!(to, "types at serial port {port}: \"{}\"", bytes.escape_ascii()),
+            // Not the text: people type passwords.
+            Act::Type { port, .. } => write!(to, "types at serial port {port}"),
             Act::Press(button) => write!(to, "presses the button \"{button}\""),
             Act::Seat(input) => write!(to, "uses {input}"),
             Act::Upgrade(step) => step.fmt(to),

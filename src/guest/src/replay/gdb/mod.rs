@@ -17,6 +17,7 @@ mod code;
 mod copy;
 mod layout;
 mod monitor;
+mod peer;
 mod target;
 
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
@@ -68,13 +69,19 @@ impl Server {
         Ok(address.map_err(ReplayError::io("the debugger's port"))?.port())
     }
 
-    /// Serves one gdb, until it leaves.
+    /// Serves one gdb of this user, until it leaves.
     ///
     /// # Errors
     /// Those of the log; a client that does not speak the protocol.
     pub fn serve(self, copy: Copy<'_>) -> Result<Ended, ReplayError> {
         let failed = || ReplayError::io("the debugger's connection");
-        let (connection, _) = self.listener.accept().map_err(failed())?;
+        let connection = loop {
+            let (connection, _) = self.listener.accept().map_err(failed())?;
+            if peer::is_own(&connection).map_err(failed())? {
+                break connection;
+            }
+            tracing::warn!("refused a connection that is not from the user who runs this command");
+        };
         drop(self.listener); // one guest, one debugger
         connection.set_nodelay(true).map_err(failed())?;
         let mut debugged = Debugged::new(copy);

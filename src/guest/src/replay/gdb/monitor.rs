@@ -3,7 +3,7 @@
 use quorate_protocol::log::{Entry, Index};
 
 use super::Copy;
-use crate::explain::{explain, rfc3339};
+use crate::explain::{Typed, explain, rfc3339};
 use crate::replay::{ReplayError, translate};
 
 const HELP: &str = "\
@@ -77,7 +77,7 @@ fn inputs(copy: &Copy<'_>) -> Result<String, ReplayError> {
     let before = copy.before(entry)?;
     Ok(format!(
         "{}\n",
-        explain(entry, before, entry.encode().len(), &copy.nodes())
+        explain(entry, before, entry.encode().len(), &copy.nodes(), Typed::Hidden)
     ))
 }
 

@@ -113,6 +113,12 @@ fn a_floating_address_outlives_mistakes_on_its_host_and_changes_only_when_applie
         wait_found(&lab, old);
     }
 
+    let is_filtered = |lab: &Lab| lab.on("a", "nft list tables").contains("quorate_forwarding");
+    lab.on("a", "nft flush ruleset");
+    lab.wait("the filter", is_filtered);
+    lab.on("a", "sysctl net.ipv6.conf.all.forwarding=1 net.ipv4.ip_forward=1");
+    lab.wait("the router that was asked for", |lab| !is_filtered(lab));
+
     let edit = |from: &str, to: &str| {
         let sed = format!("sed -i 's/{from}/{to}/' /etc/quorate/door/cluster.toml");
         HOSTS.iter().for_each(|host| drop(lab.on(host, &sed)));

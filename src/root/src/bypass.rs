@@ -7,14 +7,14 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::io::{self, Write as _};
-use std::process::{Command, Stdio};
+use std::io;
 
 use ipnetwork::IpNetwork;
 use netbridge::discovery::LINK_LOCAL;
 use netbridge::probe::MAGIC;
 use quorate_node::lan::Router;
 
+use super::nft;
 use super::routes::Route;
 use super::routes::table;
 use super::ways::Ways;
@@ -126,17 +126,7 @@ pub(super) fn apply(tap: &str, script: &str) -> io::Result<()> {
     // A kernel may lack a family.
     let present = FAMILIES.into_iter().filter(|family| !list(family, tap).is_empty());
     let removal = present.map(|family| format!("delete table {family} {}\n", name(tap)));
-    let script = removal.collect::<String>() + script;
-    let mut nft = Command::new("nft");
-    nft.args(["-f", "-"]).stdin(Stdio::piped()).stderr(Stdio::piped());
-    let mut nft = nft.spawn()?;
-    let written = nft.stdin.take().expect("it is piped").write_all(script.as_bytes());
-    let output = nft.wait_with_output()?;
-    let said = String::from_utf8_lossy(&output.stderr);
-    match output.status.success() {
-        true => written,
-        false => Err(io::Error::other(said.lines().next().unwrap_or_default().to_owned())),
-    }
+    nft::run(&(removal.collect::<String>() + script))
 }
 
 /// The tables of `tap` as they are. It is empty if there are none.
@@ -144,11 +134,8 @@ pub(super) fn listing(tap: &str) -> Vec<u8> {
     FAMILIES.map(|family| list(family, tap)).concat()
 }
 
-/// Without the elements of sets, which come and go.
 fn list(family: &str, tap: &str) -> Vec<u8> {
-    let words = ["--terse", "list", "table", family, &name(tap)];
-    let listed = Command::new("nft").args(words).output();
-    listed.map(|listed| listed.stdout).unwrap_or_default()
+    nft::list(family, &name(tap))
 }
 
 /// Whether they take any of the guest's packets.

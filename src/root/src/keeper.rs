@@ -10,8 +10,9 @@ use quorate_guest::settings::Config;
 use quorate_node::lan::{Floating, Router, bridge_of};
 
 use super::changes::Changes;
+use super::forwarding::{Family, Filter, Forwards};
 use super::routes::table;
-use super::tap::{FORWARDS_IPV4, FORWARDS_IPV6, join_bridge, lead_to_guest, lists, step_aside, warn};
+use super::tap::{join_bridge, lead_to_guest, lists, step_aside, warn};
 use super::ways::{Wanted, Ways};
 use super::{bridged, bypass};
 
@@ -24,6 +25,7 @@ pub(super) struct Keeper {
     /// What it has last looked at the host for, and when.
     kept: Option<(Wanted, Instant)>,
     has_joined: bool,
+    filter: Filter,
     /// By TAP: the script that has made its bypass, and how nft then listed it.
     bypasses: BTreeMap<String, (String, Vec<u8>)>,
     /// The guest's addresses to which the host has had a route.
@@ -38,6 +40,7 @@ impl Keeper {
             changes: Changes::new(),
             kept: None,
             has_joined: true,
+            filter: Filter::default(),
             bypasses: BTreeMap::new(),
             routed: BTreeSet::new(),
             routers: Vec::new(),
@@ -56,6 +59,7 @@ impl Keeper {
             floating,
             agreed,
         } = &wanted;
+        self.filter.keep().unwrap_or_else(|failure| warn(&failure));
         let joined = config.taps.iter().try_for_each(join_bridge);
         if let (Err(failure), true) = (&joined, std::mem::replace(&mut self.has_joined, joined.is_ok())) {
             warn(failure);
@@ -139,12 +143,8 @@ fn mend_ways(config: &Config, floating: &[Floating], (before, now): (&[IpAddr], 
 
 /// Whether all is there that [`lead_to_guest`] makes.
 fn leads_to_guest(tap: &str, to: IpNetwork) -> bool {
-    let (family, forwarding) = if to.is_ipv4() {
-        ("-4", FORWARDS_IPV4)
-    } else {
-        ("-6", FORWARDS_IPV6)
-    };
+    let family = if to.is_ipv4() { "-4" } else { "-6" };
     let has = |what: &str| lists(&format!("{family} {what} show to {to} table {}", table(tap)));
     let is_expected = || to.is_ipv6() || lists(&format!("-4 rule show to {to} fwmark {}", table(tap)));
-    is_expected() && std::fs::read(forwarding).is_ok_and(|value| value.starts_with(b"1")) && has("rule") && has("route")
+    is_expected() && Family::of(to).forwards() != Forwards::Nothing && has("rule") && has("route")
 }

@@ -7,7 +7,9 @@
 pub mod bridged;
 pub mod bypass;
 mod changes;
+pub mod forwarding;
 mod keeper;
+mod nft;
 pub mod routes;
 mod service;
 pub mod tap;

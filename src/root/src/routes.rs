@@ -1,15 +1,19 @@
 //! The host's main routing table and its providers, as far as the bypass and the probes need them.
 
+use std::collections::BTreeSet;
 use std::io::Read;
 use std::net::{IpAddr, Ipv4Addr};
 use std::process::{Command, Stdio};
 
 use ipnetwork::IpNetwork;
+use nix::net::if_::if_nametoindex;
 use quorate_guest::settings::Uplink;
 use serde::Deserialize;
 
 /// Some thousand routes. A host with more is a router itself.
 const LISTING_BYTES_MAX: u64 = 512 << 10;
+/// The first byte of the numbers of our tables.
+const TABLES: u32 = 0x0100_0000;
 
 /// One next hop of a route.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -61,19 +65,59 @@ pub fn default_interface() -> Option<String> {
     route.map(|route| route.interface)
 }
 
+/// A route of the host to a guest of any machine.
+pub(crate) struct ToGuest {
+    pub to: IpNetwork,
+    /// Its index, since nft cannot quote every name.
+    pub interface: u32,
+    /// Otherwise it is the bridge that the TAP is in.
+    pub is_tap: bool,
+}
+
+/// All of them. Each has a rule that leads to its table.
+pub(crate) fn to_guests() -> Vec<ToGuest> {
+    #[derive(Deserialize)]
+    struct Rule {
+        dst: Option<IpAddr>,
+        table: Option<String>,
+    }
+    let mut all = Vec::new();
+    for family in ["-4", "-6"] {
+        let rules = printed(&[family, "-json", "rule", "show"]).unwrap_or_default();
+        let rules = serde_json::from_slice::<Vec<Rule>>(&rules).unwrap_or_default();
+        let tables = rules
+            .iter()
+            .filter_map(|it| it.dst.and(it.table.as_ref()?.parse::<u32>().ok()));
+        for number in BTreeSet::from_iter(tables.filter(|it| it >> 24 == TABLES >> 24)) {
+            let routes = printed(&[family, "-json", "route", "show", "table", &number.to_string()]);
+            let routes = parse(&routes.unwrap_or_default(), family == "-6");
+            all.extend(routes.into_iter().filter_map(|Route { to, interface, .. }| {
+                let (is_tap, interface) = (table(&interface) == number, if_nametoindex(&*interface).ok()?);
+                Some(ToGuest { to, interface, is_tap })
+            }));
+        }
+    }
+    all
+}
+
 /// The number of a routing table that nobody else has: people number theirs up to 255.
 pub(crate) fn table(purpose: &str) -> u32 {
     let hash = *blake3::hash(purpose.as_bytes()).as_bytes();
-    0x0100_0000 | u32::from_be_bytes([0, hash[0], hash[1], hash[2]])
+    TABLES | u32::from_be_bytes([0, hash[0], hash[1], hash[2]])
 }
 
 fn list(family: &str) -> Option<Vec<Route>> {
+    printed(&[family, "-json", "route", "show"]).map(|json| parse(&json, family == "-6"))
+}
+
+/// What ip(8) prints for these `words`. `None`: it is too much.
+fn printed(words: &[&str]) -> Option<Vec<u8>> {
     let mut ip = Command::new("ip");
-    ip.args([family, "-json", "route", "show"]).stderr(Stdio::null());
+    ip.args(words).stderr(Stdio::null());
     let (mut ip, mut json) = (ip.stdout(Stdio::piped()).spawn().ok()?, Vec::new());
     let read = ip.stdout.take()?.take(LISTING_BYTES_MAX).read_to_end(&mut json);
     let _ = ip.wait(); // its pipe is closed, so it ends
-    ((read.ok()? as u64) < LISTING_BYTES_MAX).then(|| parse(&json, family == "-6"))
+    ((read.ok()? as u64) < LISTING_BYTES_MAX).then_some(json)
 }
 
 fn parse(json: &[u8], is_ipv6: bool) -> Vec<Route> {

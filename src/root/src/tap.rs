@@ -18,6 +18,7 @@ use quorate_host::failure::{Exit, Failure};
 use quorate_host::rights::USER;
 use quorate_node::lan::{self, Floating};
 
+use crate::forwarding::{self, Family};
 use crate::routes::table;
 use crate::{bridged, bypass};
 
@@ -27,8 +28,6 @@ const PROVIDERS: &str = "pref 7100";
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// From what the guest sends to what the kernel allows.
 const TAP_MTU_BYTES: RangeInclusive<u32> = 1500..=65_521;
-pub(crate) const FORWARDS_IPV4: &str = "/proc/sys/net/ipv4/ip_forward";
-pub(crate) const FORWARDS_IPV6: &str = "/proc/sys/net/ipv6/conf/all/forwarding";
 
 /// The names of the node's TAPs, also of those that only announce.
 pub fn names(config: &Config) -> impl Iterator<Item = &String> {
@@ -40,6 +39,16 @@ pub fn names(config: &Config) -> impl Iterator<Item = &String> {
 
 pub fn exists(interface: &str) -> bool {
     Path::new("/sys/class/net").join(interface).exists()
+}
+
+/// Whether `interface` is a TAP of the services' user.
+pub fn is_ours(interface: &str) -> bool {
+    let owner = std::fs::read_to_string(Path::new("/sys/class/net").join(interface).join("owner"));
+    let user = nix::unistd::User::from_name(USER).ok().flatten();
+    owner
+        .ok()
+        .zip(user)
+        .is_some_and(|(owner, user)| owner.trim() == user.uid.to_string())
 }
 
 fn make(name: &str) -> Result<(), Failure> {
@@ -82,7 +91,7 @@ pub fn create(config: &Config) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Removes what the services have set up. The host goes on forwarding packets, because somebody else may need that.
+/// Removes what the services have set up.
 pub fn remove(config: &Config) -> Result<(), Failure> {
     for uplink in &config.uplinks {
         for address in &uplink.external {
@@ -101,6 +110,7 @@ pub fn remove_one(tap: &str) -> Result<(), Failure> {
     let _ = bypass::apply(tap, ""); // a host without nft has no such table
     bridged::forget(tap);
     clear_table(table(tap));
+    forwarding::turn_off_unused()?;
     // A machine may be named like one of the host's own interfaces.
     match Path::new("/sys/class/net").join(tap).join("tun_flags").exists() {
         true => ip(&format!("link del dev {tap}")),
@@ -167,7 +177,8 @@ pub(crate) fn lead_to_guest(tap: &str, to: IpNetwork, remove: bool) -> Result<()
     let (table, family) = (table(tap), if to.is_ipv4() { "-4" } else { "-6" });
     let packets = format!("to {to}");
     if remove {
-        return lead(family, &packets, None, ""); // somebody else may want the host to forward packets
+        let _ = ip(&format!("{family} route del {to} table {table}")); // it has gone with the TAP's link
+        return lead(family, &packets, None, "");
     }
     // What comes from a port of a bridge is the bridge's, so a route through the port finds no neighbour.
     let way = match lan::bridge_of(tap) {
@@ -184,7 +195,7 @@ pub(crate) fn lead_to_guest(tap: &str, to: IpNetwork, remove: bool) -> Result<()
                 "-4 rule add {packets} fwmark {table} lookup main protocol kernel"
             ))
         };
-        return led.and_then(expect).and_then(|()| write(FORWARDS_IPV4, "1"));
+        return led.and_then(expect).and_then(|()| forwarding::turn_on(Family::Ipv4));
     }
     // A host without IPv6 serves the rest.
     led.and_then(|()| forward_ipv6())
@@ -195,7 +206,7 @@ pub(crate) fn lead_to_guest(tap: &str, to: IpNetwork, remove: bool) -> Result<()
 fn forward_ipv6() -> Result<(), Failure> {
     keep_learning_routes();
     make_room_for_neighbours();
-    write(FORWARDS_IPV6, "1")
+    forwarding::turn_on(Family::Ipv6)
 }
 
 fn start(tap: &str) -> Result<(), Failure> {
@@ -287,9 +298,10 @@ fn make_room_for_neighbours() {
     }
 }
 
-fn write(file: &str, value: &str) -> Result<(), Failure> {
+pub(crate) fn write(file: &(impl AsRef<Path> + ?Sized), value: &str) -> Result<(), Failure> {
+    let file = file.as_ref();
     let fix = "run it as root: the host must forward packets to the guest";
-    std::fs::write(file, value).map_err(|error| Failure::io(&error, format!("{file}: {error}"), fix))
+    std::fs::write(file, value).map_err(|error| Failure::io(&error, format!("{}: {error}", file.display()), fix))
 }
 
 /// Whether ip(8) prints anything for these words.

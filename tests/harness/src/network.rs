@@ -212,6 +212,10 @@ fn router(n: usize) -> String {
 pub fn add_host(host: &str) {
     let number = number(host);
     add_namespace(host);
+    // As after Debian's installation.
+    sh(&format!(
+        "ip netns exec {host} sysctl -qw net.ipv4.ip_forward=0 net.ipv6.conf.all.forwarding=0"
+    ));
     for (nic, bridge) in NICS {
         let (address, ipv6) = match nic {
             "up1" => (format!("10.1.1.{number}"), format!("2001:db8:1:1::{number}")),

@@ -10,6 +10,7 @@ use nix::unistd::{Uid, User};
 use quorate_guest::settings::{Config, Mode, routed_prefix};
 use quorate_node::admin::Status;
 use quorate_node::lan;
+use quorate_root::forwarding::{self, Family, Forwards};
 use quorate_store::{Finding, Verdict};
 
 use super::{output, segment};
@@ -86,19 +87,14 @@ pub(super) fn ways_to_guest(config: &Config, status: Option<&Status>) -> Vec<Fin
     if !(0..config.taps.len()).any(|nic| lan::external(config, nic).iter().any(IpAddr::is_ipv4)) {
         return findings;
     }
-    let forwards = std::fs::read_to_string("/proc/sys/net/ipv4/ip_forward").is_ok_and(|value| value.trim() == "1");
-    let verdict = if forwards { Verdict::Good } else { Verdict::Wrong };
-    let found = if forwards {
-        "forwards packets"
-    } else {
-        "does not forward packets"
+    let (found, verdict) = match Family::Ipv4.forwards() {
+        Forwards::Nothing => ("does not forward packets", Verdict::Wrong),
+        Forwards::ForGuests if forwarding::is_filtered() => ("forwards only the guests' packets", Verdict::Good),
+        Forwards::ForGuests => ("forwards all packets, because quorate's filter is gone", Verdict::Wrong),
+        Forwards::Everything => ("forwards all packets, as its own settings say", Verdict::Good),
     };
-    findings.push(Finding::new(
-        "this host",
-        found,
-        verdict,
-        &format!("`systemctl reload quorate-tap@{machine}`, or sysctl net.ipv4.ip_forward=1"),
-    ));
+    let remedy = format!("`systemctl reload quorate-tap@{machine}`");
+    findings.push(Finding::new("this host", found, verdict, &remedy));
     findings
 }
 

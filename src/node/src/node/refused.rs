@@ -1,5 +1,5 @@
-//! Addresses that the guest may not begin to talk to: those of this host, of the other nodes, of the database, and what the
-//! settings name.
+//! Addresses that the guest may not begin to talk to: those of this host, of the other nodes, of the database, link-local ones,
+//! and what the settings name.
 //!
 //! Whoever takes over the guest could otherwise attack the hosts from inside, through their own routing. Answers to somebody on
 //! these hosts who talks to the guest do pass. Each node decides this for itself when it sends, because the addresses of hosts
@@ -93,7 +93,15 @@ impl Refused {
             return false;
         }
         let is_in = |networks: &[IpNetwork]| networks.iter().any(|network| network.contains(to));
-        !is_in(&self.reach) && (is_in(&self.refuse) || self.hosts.contains(&to))
+        !is_in(&self.reach) && (is_in(&self.refuse) || self.hosts.contains(&to) || is_link_local(to))
+    }
+}
+
+/// No router forwards to such an address (RFC 3927, section 7), and a cloud hands out the host's credentials at one.
+fn is_link_local(address: IpAddr) -> bool {
+    match address {
+        IpAddr::V4(address) => address.is_link_local(),
+        IpAddr::V6(address) => address.is_unicast_link_local(),
     }
 }
 
@@ -152,10 +160,7 @@ fn local() -> impl Iterator<Item = IpAddr> {
 
 /// What other nodes have to know of this host's addresses; those of a link mean another host to them.
 pub(super) fn told() -> impl Iterator<Item = IpAddr> {
-    local().filter(|address| match address {
-        IpAddr::V4(address) => !address.is_loopback() && !address.is_link_local(),
-        IpAddr::V6(address) => !address.is_loopback() && !address.is_unicast_link_local(),
-    })
+    local().filter(|address| !address.is_loopback() && !is_link_local(*address))
 }
 
 #[cfg(test)]
@@ -171,6 +176,30 @@ mod tests {
         let datagram = etherparse::PacketBuilder::ipv4([203, 0, 113, 1], to, 64).udp(1, port);
         datagram.write(&mut packet, &[]).unwrap();
         packet
+    }
+
+    #[test]
+    fn link_local_addresses_are_refused_unless_the_settings_say_otherwise() {
+        let refused = |reach| Refused::new(Vec::new(), reach, Arc::default());
+        let (usual, excepted) = (refused(Vec::new()), refused(vec!["169.254.7.0/24".parse().unwrap()]));
+        for (to, verdicts) in [
+            ([169, 254, 0, 1], [true, true]),
+            ([169, 254, 255, 254], [true, true]),
+            ([169, 254, 7, 7], [true, false]),
+            ([169, 253, 255, 255], [false, false]),
+            ([169, 255, 0, 0], [false, false]),
+        ] {
+            assert_eq!(
+                [&usual, &excepted].map(|it| it.refuses(&packet(to))),
+                verdicts,
+                "{to:?}"
+            );
+        }
+        let [from, to] = ["2001:db8::1", "fe80::7"].map(|it| it.parse::<std::net::Ipv6Addr>().unwrap().octets());
+        let mut packet = Vec::new();
+        let datagram = etherparse::PacketBuilder::ipv6(from, to, 64).udp(1, 2);
+        datagram.write(&mut packet, &[]).unwrap();
+        assert!(usual.refuses(&packet));
     }
 
     #[test]

@@ -232,6 +232,17 @@ impl Archive {
         }
     }
 
+    /// Its `.mf` file, and the directory that the names in that file refer to.
+    pub fn manifest(&self) -> Option<(&str, &Slice)> {
+        let (name, file) = self
+            .files
+            .iter()
+            .find(|(name, _)| name.to_ascii_lowercase().ends_with(".mf"))?;
+        self.ovf
+            .as_ref()
+            .map(|_| (&name[..name.rfind('/').map_or(0, |at| at + 1)], file))
+    }
+
     /// Whether it has a file with this name.
     pub fn has(&self, wanted: &str) -> bool {
         self.file(wanted).is_some()
@@ -240,18 +251,6 @@ impl Archive {
     /// The file with this name.
     pub fn file(&self, wanted: &str) -> Option<&Slice> {
         self.files.iter().find(|(name, _)| name == wanted).map(|(_, file)| file)
-    }
-
-    /// The same. Every file is read in place, so `_keep` is not called.
-    ///
-    /// # Errors
-    /// It is not there.
-    pub fn member(
-        &self,
-        wanted: &str,
-        _keep: impl FnOnce(&mut dyn Read) -> io::Result<Slice>,
-    ) -> Result<Slice, ImageError> {
-        self.file(wanted).cloned().ok_or(CUT_OFF)
     }
 }
 

@@ -98,6 +98,9 @@ pub struct DemoArgs {
     /// finds virtio drivers in the image]
     #[arg(long, value_name = "KIND")]
     pub devices: Option<Devices>,
+    /// Let a VM's description name disks outside its own directory, which the guest can then read
+    #[arg(long)]
+    pub allow_host_files: bool,
     /// Consider your own guest booted once it is idle and its console has been silent for this long
     #[arg(long, value_name = "SECONDS", value_parser = seconds, default_value = "15")]
     pub silence: Duration,
@@ -326,6 +329,7 @@ fn image(file: &Path, arguments: &DemoArgs) -> Result<Image, Failure> {
         backing: arguments.backing.clone(),
         firmware: arguments.firmware.clone(),
         devices: arguments.devices,
+        allows_host_files: arguments.allow_host_files,
     };
     let Findings { about, guest } = match arguments.inside {
         None => quorate_manage::import::judged(&source)?,

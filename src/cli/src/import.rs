@@ -7,7 +7,7 @@ use quorate_guest::import::{Devices, Findings, Source};
 use quorate_manage::import::judged;
 
 use super::Failure;
-use crate::output::print;
+use crate::output::{print, printable};
 
 /// What to look at.
 #[derive(Debug, Args)]
@@ -25,6 +25,9 @@ pub(super) struct ImportArgs {
     /// finds virtio drivers in the image]
     #[arg(long, value_name = "KIND")]
     devices: Option<Devices>,
+    /// Let a VM's description name disks outside its own directory, which the guest can then read
+    #[arg(long)]
+    allow_host_files: bool,
 }
 
 /// Prints a `[guest]` section with what was found out as comments.
@@ -34,8 +37,9 @@ pub(super) fn import(arguments: &ImportArgs) -> Result<(), Failure> {
         backing: arguments.backing.clone(),
         firmware: arguments.firmware.clone(),
         devices: arguments.devices,
+        allows_host_files: arguments.allow_host_files,
     })?;
-    let about: String = about.lines().map(|line| format!("# {line}\n")).collect();
+    let about: String = printable(&about).lines().map(|line| format!("# {line}\n")).collect();
     match guest {
         Ok(keys) => print(format!("{about}[guest]\n{keys}").as_bytes()),
         Err(obstacle) => {

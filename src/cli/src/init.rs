@@ -125,6 +125,9 @@ pub(crate) struct GuestArgs {
     /// finds virtio drivers in the image]
     #[arg(long, value_name = "KIND", requires = "image", conflicts_with = "guest")]
     devices: Option<Devices>,
+    /// Let a VM's description name disks outside its own directory, which the guest can then read
+    #[arg(long, requires = "image", conflicts_with = "guest")]
+    allow_host_files: bool,
     /// The guest's memory, as in 768M or 2G [default: the size in the OVA or the settings, or 1G for a disk image]
     #[arg(long, value_name = "SIZE", value_parser = spelling::mebibytes)]
     ram: Option<u64>,
@@ -210,6 +213,7 @@ pub(super) fn init(it: InitArgs) -> Result<(), Failure> {
             guest: guest.guest,
             firmware: guest.firmware,
             devices: guest.devices,
+            allows_host_files: guest.allow_host_files,
             ram: guest.ram,
             cpus: guest.cpus,
             ssh_key: guest.ssh_key,

@@ -34,7 +34,6 @@ pub(super) fn parse(text: &str) -> Result<Description, ImageError> {
             .child("clock")
             .is_some_and(|it| it.value("basis").or(it.value("offset")).is_some_and(|it| it != "utc")),
         is_windows: domain.all("os").any(|it| it.is("id", "http://microsoft.com/win*")),
-        is_of_host: true,
         ..Description::default()
     };
     read_smbios(&mut read, domain);

@@ -61,8 +61,6 @@ pub struct Description {
     pub drives: Vec<Drive>,
     /// Its NICs, likewise.
     pub nics: Vec<Nic>,
-    /// It is the kind that only a host's administrator writes, so it may name any file of the host.
-    pub is_of_host: bool,
     /// All else that it has.
     pub unused: Vec<String>,
 }

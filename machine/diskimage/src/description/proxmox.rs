@@ -88,7 +88,6 @@ pub(super) fn parse(text: &str) -> Result<Description, ImageError> {
         uuid: root.child("smbios1").and_then(|it| it.parsed("uuid", hexadecimal)),
         smbios: root.child("smbios1").map(smbios).unwrap_or_default(),
         is_windows: root.is("ostype", "w*"),
-        is_of_host: true,
         ..Description::default()
     };
     let order = root.child("boot").and_then(|it| it.value("order"));

@@ -1,5 +1,7 @@
 //! XML within limits. Writers differ in their namespaces, so only local names count.
 
+use std::collections::BTreeSet;
+
 use roxmltree::{Document, Node, ParsingOptions};
 use xmlparser::{ElementEnd, Token, Tokenizer};
 
@@ -9,6 +11,9 @@ use crate::ImageError;
 /// A description has some hundred nodes, on eight levels. The parser recurses for each level.
 const NODES_MAX: u32 = 20_000;
 const LEVELS_MAX: usize = 64;
+/// The parser's time for an element grows with the square of its attributes, and of the namespaces around it.
+const ATTRIBUTES_MAX: usize = 64;
+const PREFIXES_MAX: usize = 64;
 
 /// The name of the outermost element, if `text` begins as XML does.
 pub(super) fn root(text: &str) -> Option<&str> {
@@ -26,18 +31,31 @@ pub(super) fn parse(text: &str) -> Result<Part, ImageError> {
         ..ParsingOptions::default()
     };
     let wrong = |why: String| std::io::Error::other(format!("its description cannot be read: {why}"));
-    check_nesting(text.trim_start()).map_err(wrong)?;
+    check_limits(text.trim_start()).map_err(wrong)?;
     let document =
         Document::parse_with_options(text.trim_start(), options).map_err(|error| wrong(error.to_string()))?;
     Ok(part(document.root_element()))
 }
 
-fn check_nesting(text: &str) -> Result<(), String> {
-    let mut level = 0_usize;
+fn check_limits(text: &str) -> Result<(), String> {
+    let (mut level, mut elements, mut attributes, mut prefixes) = (0_usize, 0, 0, BTreeSet::new());
     for token in Tokenizer::from(text) {
         match token.map_err(|error| error.to_string())? {
             Token::ElementStart { .. } if level == LEVELS_MAX => {
                 return Err(format!("it has more than {LEVELS_MAX} levels"));
+            }
+            Token::ElementStart { .. } if elements == NODES_MAX => {
+                return Err(format!("it has more than {NODES_MAX} nodes"));
+            }
+            Token::ElementStart { .. } => (elements, attributes) = (elements + 1, 0),
+            Token::Attribute { prefix, local, .. } => {
+                attributes += 1;
+                prefixes.extend((prefix == "xmlns").then_some(local.as_str()));
+                if attributes > ATTRIBUTES_MAX {
+                    return Err(format!("an element has more than {ATTRIBUTES_MAX} attributes"));
+                } else if prefixes.len() > PREFIXES_MAX {
+                    return Err(format!("it has more than {PREFIXES_MAX} namespaces"));
+                }
             }
             Token::ElementEnd {
                 end: ElementEnd::Open, ..

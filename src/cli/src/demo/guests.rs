@@ -64,6 +64,7 @@ pub(super) fn arguments(arguments: &DemoArgs) -> Result<Vec<OsString>, Failure> 
                     .devices
                     .map(|devices| format!("--devices={}", devices.name()).into()),
             );
+            files.extend(arguments.allow_host_files.then(|| "--allow-host-files".into()));
             files.extend(["--silence".into(), arguments.silence.as_secs_f64().to_string().into()]);
             return Ok(files);
         }

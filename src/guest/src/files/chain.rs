@@ -7,6 +7,7 @@ use diskimage::{Backing, Contents, Flaw, Format, ImageError, Slice};
 
 use super::disks::unreadable_image;
 use super::images::unusable;
+use super::in_use;
 use super::opener::Opener;
 use super::unpacked::{self, plain_name};
 use crate::settings::{self, ConfigError};
@@ -35,6 +36,21 @@ impl Chain {
 
 /// Opens `disk` without hashing it. Compressed files are unpacked into `directory`.
 pub(crate) fn open(opener: &dyn Opener, disk: &settings::Disk, directory: &Path) -> Result<Chain, ConfigError> {
+    let in_use = || {
+        [&disk.image]
+            .into_iter()
+            .chain(&disk.backing)
+            .find_map(|it| in_use::objection(it))
+    };
+    // An image that changes may also seem damaged.
+    let chain = open_files(opener, disk, directory).map_err(|error| in_use().unwrap_or(error))?;
+    Ok(Chain {
+        objection: in_use().or(chain.objection),
+        ..chain
+    })
+}
+
+fn open_files(opener: &dyn Opener, disk: &settings::Disk, directory: &Path) -> Result<Chain, ConfigError> {
     let path = disk.image.as_path();
     if path.as_os_str().is_empty() {
         return Ok(Chain::raw(Vec::new()));

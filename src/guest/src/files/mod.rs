@@ -8,6 +8,7 @@ pub mod disks;
 pub mod fetched;
 pub mod helpers;
 pub mod images;
+mod in_use;
 pub(crate) mod opener;
 pub mod programs;
 pub mod progress;

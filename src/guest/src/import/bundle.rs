@@ -1,18 +1,22 @@
 //! Finds the disks of a machine: one image, those in an archive, or those that a description names.
 //!
-//! A description may be a stranger's, so its files must lie in its own directory. Only an administrator's may name others.
+//! A description may be a stranger's, so its files must lie in its own directory. Others need the user's consent, unless the
+//! description lies where only a hypervisor writes.
 
 use std::collections::BTreeMap;
 use std::path::{Component, Path, PathBuf};
 
 use diskimage::{Archive, Contents, Description, Drive, Format, Inspection, Slice, efi_program, flat_extent, inspect};
 
-use super::Source;
+use super::{Source, checksums};
 use crate::files::chain::{self, Chain};
 use crate::files::opener::Plain;
 use crate::files::programs::is_variable_store;
 use crate::files::{disks, unpacked};
 use crate::settings::{ConfigError, Disk};
+
+/// Where libvirt and Proxmox VE keep their descriptions.
+const OF_HYPERVISORS: [&str; 2] = ["/etc/libvirt/qemu", "/etc/pve"];
 
 /// A machine, and its images.
 #[derive(Default)]
@@ -55,6 +59,7 @@ impl Bundle {
         };
         let (mut description, mut drives) = (Description::default(), Vec::new());
         if let Some(archive) = unpacked::archive(file).map_err(damaged)? {
+            checksums::check_archive(&archive, path)?;
             description = archive.description().map_err(damaged)?;
             for drive in std::mem::take(&mut description.drives) {
                 drives.push((in_archive(&archive, &drive, &alone)?, drive));
@@ -64,7 +69,12 @@ impl Bundle {
             }
         } else if let Some(read) = Description::read(file).map_err(damaged)? {
             description = read;
-            drives = beside(&mut description, path)?;
+            drives = beside(
+                &mut description,
+                path,
+                source.allows_host_files || is_of_hypervisor(path),
+            )?;
+            checksums::check_beside(path, &Vec::from_iter(drives.iter().map(|it| &it.0)))?;
         } else {
             drives.push((alone, Drive::default()));
         }
@@ -114,17 +124,36 @@ fn in_archive(archive: &Archive, drive: &Drive, whole: &Disk) -> Result<Disk, Co
     })
 }
 
-/// The drives of the `description` in the file `own`.
-fn beside(description: &mut Description, own: &Path) -> Result<Vec<(Disk, Drive)>, ConfigError> {
-    let (directory, is_of_host) = (own.parent().unwrap_or(Path::new("")), description.is_of_host);
+/// A symbolic link may lead neither to that place nor away from it.
+fn is_of_hypervisor(description: &Path) -> bool {
+    let is_there = |path: PathBuf| OF_HYPERVISORS.iter().any(|place| path.starts_with(place));
+    std::path::absolute(description).is_ok_and(is_there) && description.canonicalize().is_ok_and(is_there)
+}
+
+/// The drives of the `description` in the file `own`. One that `is_trusted` may name any file of the host.
+fn beside(description: &mut Description, own: &Path, is_trusted: bool) -> Result<Vec<(Disk, Drive)>, ConfigError> {
+    let directory = own.parent().unwrap_or(Path::new(""));
+    let first = |names: &[String], is_trusted| names.iter().find_map(|name| find(directory, name, is_trusted));
+    let allowed = |names: &[String]| match (first(names, is_trusted), first(names, true)) {
+        (None, Some(file)) => {
+            let file = file.canonicalize().unwrap_or(file);
+            let what = format!("it would give the guest this host's file {file:?}, which is hidden or not beside it");
+            Err(unusable(
+                own,
+                what,
+                "if the description names only the VM's own disks, add --allow-host-files",
+            ))
+        }
+        (found, _) => Ok(found),
+    };
     let lacks = |name: &String| {
-        let fix = "put that file into the description's directory; a symbolic link must not lead out of it. \
-                   If the name looks wrong, save the description as UTF-8";
+        let fix =
+            "put that file into the description's directory; if the name looks wrong, save the description as UTF-8";
         unusable(own, format!("it names the disk {name:?}, which is not beside it"), fix)
     };
     let (mut drives, mut names) = (Vec::new(), Names::new());
     for drive in std::mem::take(&mut description.drives) {
-        let found = drive.files.iter().find_map(|name| find(directory, name, is_of_host));
+        let found = allowed(&drive.files)?;
         if let (Some(name), Some(file)) = (drive.files.first(), &found) {
             claim(&mut names, file, name, own)?;
         }
@@ -150,7 +179,7 @@ fn beside(description: &mut Description, own: &Path) -> Result<Vec<(Disk, Drive)
             }
         }
         for name in &drive.backing {
-            let file = find(directory, name, is_of_host).ok_or_else(|| lacks(name))?;
+            let file = allowed(std::slice::from_ref(name))?.ok_or_else(|| lacks(name))?;
             claim(&mut names, &file, name, own)?;
             disk.backing.push(file);
         }
@@ -175,7 +204,7 @@ fn claim(names: &mut Names, file: &Path, name: &str, own: &Path) -> Result<(), C
 }
 
 /// The file that a description in `directory` calls `name`. If the host has none at that path, a copy in that directory will do.
-fn find(directory: &Path, name: &str, is_of_host: bool) -> Option<PathBuf> {
+fn find(directory: &Path, name: &str, is_trusted: bool) -> Option<PathBuf> {
     let name = name.replace('\\', "/");
     let path = Path::new(&name);
     let is_below = path
@@ -183,15 +212,19 @@ fn find(directory: &Path, name: &str, is_of_host: bool) -> Option<PathBuf> {
         .all(|it| matches!(it, Component::Normal(_) | Component::CurDir));
     let copies = is_below.then_some(path.as_os_str()).into_iter().chain(path.file_name());
     let own = directory.join(".").canonicalize().ok()?;
-    let is_inside = |file: &PathBuf| {
-        file.canonicalize()
-            .is_ok_and(|it| !it.is_dir() && (is_of_host || it.starts_with(&own)))
+    // A description in somebody's home directory has their keys beside it.
+    let is_visible = |path: &Path| path.iter().all(|it| !it.as_encoded_bytes().starts_with(b"."));
+    let is_allowed = |file: &PathBuf| {
+        file.canonicalize().is_ok_and(|it| match is_trusted {
+            true => !it.is_dir(),
+            false => it.is_file() && it.strip_prefix(&own).is_ok_and(is_visible),
+        })
     };
-    let original = (is_of_host && path.is_absolute()).then(|| path.to_owned());
+    let original = is_trusted.then(|| directory.join(path));
     original
         .into_iter()
         .chain(copies.map(|it| directory.join(it)))
-        .find(is_inside)
+        .find(is_allowed)
 }
 
 impl Image {

@@ -1,6 +1,7 @@
 //! What a file is that somebody wants to run, and settings of `[guest]` for it: `quorate import`, and the demo of any image.
 
 mod bundle;
+mod checksums;
 mod hardware;
 mod pc;
 mod proposal;
@@ -33,6 +34,8 @@ pub struct Source {
     pub firmware: Option<PathBuf>,
     /// A PC's disks and NICs; `None`: virtio if the disk shows that it has the drivers.
     pub devices: Option<Devices>,
+    /// A description may name any file of the host.
+    pub allows_host_files: bool,
 }
 
 /// What was found out.

@@ -136,6 +136,7 @@ fn a_disk_is_described_and_gets_its_firmware() {
         backing: vec!["/images/base.img".into()],
         firmware: Some("/firmware/efi.fd".into()),
         devices: None,
+        ..Source::default()
     };
     let mut found = server(&[Loader::EfiArm64]);
     found.is_cd = true;

@@ -18,6 +18,7 @@ pub struct NewGuest {
     pub guest: Option<PathBuf>,
     pub firmware: Option<PathBuf>,
     pub devices: Option<Devices>,
+    pub allows_host_files: bool,
     /// In MiB.
     pub ram: Option<u64>,
     pub cpus: Option<u8>,
@@ -83,6 +84,7 @@ impl NewGuest {
             backing: self.backing.clone(),
             firmware: self.firmware.clone(),
             devices: self.devices,
+            allows_host_files: self.allows_host_files,
         };
         let proposal = import::look_at(&source)?.guest?.with_nics(nics);
         for difference in proposal.differences() {

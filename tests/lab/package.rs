@@ -69,7 +69,7 @@ const WITH_LIB: &str = r"set -e; cd; dpkg-deb --raw-extract quorate.deb old; mkd
     sed -i 's/^Version:.*/Version: 0.4.0/' old/DEBIAN/control; dpkg-deb -Znone --build old; dpkg -i old.deb";
 
 #[test]
-fn an_upgrade_moves_the_units_and_obeys_the_policy_and_a_purge_empties_a_mounted_disk() {
+fn an_upgrade_moves_the_units_and_obeys_the_policy_and_a_purge_deletes_no_machine() {
     let Some(lab) = Lab::boot_all(Layout::Floating) else {
         return;
     };
@@ -107,20 +107,36 @@ fn an_upgrade_moves_the_units_and_obeys_the_policy_and_a_purge_empties_a_mounted
     assert_eq!(recorder_after(101), started);
     assert!(![0, started].contains(&recorder_after(0)));
 
-    let fill = "set -e; cd /var/lib/quorate; mkdir -p door gate; mount -t tmpfs disk door; mkdir door/copy
-        touch door/copy/block gate/block /etc/quorate/key";
+    let fill = "set -e; cd /var/lib/quorate; mkdir -p door backups /etc/quorate/door; mount -t tmpfs disk backups
+        touch door/block backups/block /etc/quorate/door/witness.toml";
     lab.on("a", fill);
+    let purge = "dpkg --purge quorate >&2 && find /etc/quorate /usr/lib/quorate /var/lib/quorate -type f -printf '%f\n' | sort -u";
+    assert_eq!(
+        lab.on("a", purge),
+        "block
+quorate
+witness.toml
+"
+    );
     lab.on(
         "a",
-        "mount -o remount,ro /var/lib/quorate/door && ! dpkg --purge quorate",
+        "test -e /var/lib/quorate/door/block -a -e /var/lib/quorate/backups/block",
     );
-    lab.on("a", "mount -o remount,rw /var/lib/quorate/door && dpkg --purge quorate");
+
+    // Without a machine, only what the package has never owned stays.
+    lab.on(
+        "a",
+        "dpkg -i /root/quorate.deb && rm -r /etc/quorate/door /var/lib/quorate/door",
+    );
     assert_eq!(
         lab.on(
             "a",
-            "! dpkg --status quorate && find /etc /usr /var/lib -path '*quorate*'"
+            "dpkg --purge quorate >&2 && find /etc /usr /var/lib -path '*quorate*'"
         ),
-        "/var/lib/quorate\n/var/lib/quorate/door\n"
+        "/var/lib/quorate
+/var/lib/quorate/backups
+/var/lib/quorate/backups/block
+"
     );
 }
 

@@ -118,12 +118,18 @@ fn one_host_changes_the_settings_of_all() {
     lab.edit(1, "node.toml", |text| text.replace("settings_from_log = false\n", ""));
     get(guest(80), "/status.json").unwrap();
 
+    let outdated = beside(&lab, "outdated.toml");
+    let before = lab.prints(0, &["config", "show"]);
+    fs::write(&outdated, before.replace("[network]\n", "[network]\nmtu = 1400\n")).unwrap();
     lose(&mut lab, 2);
     let mut edit = lab.quorate(1, &["config", "edit"]);
     let done = output(&node(1), edit.env("VISUAL", "sed -i s,\\\"all\\\",\\\"tcp/7\\\",")).unwrap();
     let said = String::from_utf8_lossy(&done.stdout);
     assert!(done.status.success() && said.contains("node2: away"), "{done:?}");
     lab.bring_up(&[2]);
+    lab.fails(0, &["config", "apply", &outdated], 75, "the file is outdated");
+    let own = lab.cluster.node_directory(0).join("cluster.toml");
+    lab.fails(0, &["config", "apply", own.to_str().unwrap()], 64, "without a file");
     lab.prefer(2);
     assert!(get(guest(80), "/status.json").is_err());
     assert_eq!(lab.prints(2, &["config", "show"]), lab.prints(0, &["config", "show"]));

@@ -61,9 +61,10 @@ pub(super) fn config(command: &ConfigCommand, node_file: impl Fn() -> Result<Pat
     let (arguments, file) = match command {
         ConfigCommand::Show { socket, json } => {
             let status = settings(&socket.path(|| Ok(Config::in_force(&node_file()?)?))?)?;
-            let settings = status.text.parse::<SharedSettings>()?.for_people();
+            let settings = status.text.parse::<SharedSettings>()?;
+            let settings = settings.to_edit(&settings);
             return match json {
-                true => print_json(&serde_json::json!({ "entry": status.revision, "settings": settings.0 })),
+                true => print_json(&serde_json::json!({ "entry": status.revision, "settings": settings })),
                 false => print(settings.to_string().as_bytes()),
             };
         }
@@ -86,7 +87,7 @@ fn edit(change: &mut Change<'_>) -> Result<Changed, Failure> {
     let shown = change.host.as_ref().map_or(&change.present, |host| &host.config.shared);
     let file = tempfile::Builder::new().prefix("quorate-").suffix(".toml").tempfile();
     let file = file.map_err(at(&std::env::temp_dir()))?.into_temp_path();
-    fs::write(&file, format!("{HEADING}{}", shown.for_people())).map_err(at(&file))?;
+    fs::write(&file, format!("{HEADING}{}", shown.to_edit(&change.present))).map_err(at(&file))?;
     let named = ["VISUAL", "EDITOR"]
         .into_iter()
         .find_map(|name| std::env::var(name).ok().filter(|it| !it.is_empty()));
@@ -105,7 +106,6 @@ fn edit(change: &mut Change<'_>) -> Result<Changed, Failure> {
     }
     apply(change, &file, Path::new("")).map_err(|failure| match file.keep() {
         Ok(file) => {
-            // The file may be outdated by now, and would then undo another's change.
             let fix = format!(
                 "{}\n  your edit is kept: `quorate config apply --dry-run {}` shows all that it would change now,\n  \
                  and the same command without --dry-run puts it into force",

@@ -343,6 +343,9 @@ pub(super) struct ClusterFile {
     /// It is no setting, but a signature of some: see `approval`.
     #[serde(rename = "approval")]
     _approval: Option<String>,
+    /// Only `quorate config apply FILE` looks at it.
+    #[serde(rename = "based_on")]
+    _based_on: Option<String>,
 }
 
 #[derive(Debug, Deserialize)]

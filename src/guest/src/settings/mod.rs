@@ -71,7 +71,9 @@ pub use node::{Config, Hooks, Limits, LogFormat, LogSettings, Metrics, NeedLinks
 pub use paths::path_text;
 pub use peers::{ClusterKey, PeersConfig};
 pub use screen::Vnc;
-pub use shared::{APPROVAL, Difference, Hardware, LOCAL_KEYS, Revised, SharedSettings, by_hash, each_path, hash_in};
+pub use shared::{
+    APPROVAL, BASED_ON, Difference, Hardware, LOCAL_KEYS, Revised, SharedSettings, by_hash, each_path, hash_in,
+};
 pub use sources::{Edit, EditState};
 pub use taps::usual_taps;
 #[cfg(test)]

@@ -22,6 +22,8 @@ const FILES: [&str; 6] = ["firmware", "vga_bios", "kernel", "initramfs", "saved"
 const BY_HASH: &str = "blake3:";
 /// The key with the signature by which root has approved the settings.
 pub const APPROVAL: &str = "approval";
+/// The key with the [fingerprint](SharedSettings::fingerprint) of the settings that a file was made from.
+pub const BASED_ON: &str = "based_on";
 pub(super) const WITNESSES: &str = "witnesses";
 pub(super) const REVISION: &str = "revision";
 
@@ -91,7 +93,7 @@ impl SharedSettings {
     /// Those of a whole `cluster.toml`.
     #[must_use]
     pub fn of(mut cluster: Table) -> SharedSettings {
-        cluster.retain(|key, _| !LOCAL_KEYS.contains(&key));
+        cluster.retain(|key, _| !LOCAL_KEYS.contains(&key) && key != BASED_ON);
         for (alias, key) in [("failure_detection", "detect"), ("wan", "apart")] {
             let value = cluster.remove(alias);
             cluster.extend(value.map(|value| (key.to_owned(), value)));
@@ -152,6 +154,19 @@ impl SharedSettings {
         let mut settings = self.clone().with_revised(None);
         settings.0.remove(APPROVAL);
         settings
+    }
+
+    /// Differs for settings that differ.
+    #[must_use]
+    pub fn fingerprint(&self) -> String {
+        blake3::hash(self.for_people().to_string().as_bytes()).to_hex()[..16].to_owned()
+    }
+
+    /// What somebody edits to change the `present` settings.
+    #[must_use]
+    pub fn to_edit(&self, present: &SharedSettings) -> Table {
+        let based_on = (BASED_ON.to_owned(), present.fingerprint().into());
+        [based_on].into_iter().chain(self.for_people().0).collect()
     }
 
     /// The same with the guest and the networks of `other`.

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use quorate_guest::settings::{EditState, LOCAL_KEYS, Settings, SharedSettings};
+use quorate_guest::settings::{BASED_ON, EditState, LOCAL_KEYS, Settings, SharedSettings};
 
 use super::{Change, Changed, Scope};
 use crate::report::note;
@@ -37,8 +37,22 @@ pub fn apply_own(change: &mut Change<'_>, scope: Scope) -> Result<Changed, Failu
 pub fn apply(change: &mut Change<'_>, file: &Path, directory: &Path) -> Result<Changed, Failure> {
     change.scope = Scope::Keys;
     let whole = SharedSettings::read_checked(file)?;
+    let based_on = whole.get(BASED_ON).and_then(toml::Value::as_str);
+    change.is_outdated = based_on.is_some_and(|it| it != change.present.fingerprint());
     if let Some(host) = &change.host {
-        let own = install::cluster_table(&host.file)?.1;
+        let (own_file, own) = install::cluster_table(&host.file)?;
+        // Changes through the log leave this file as it is.
+        let is_own = own_file
+            .canonicalize()
+            .is_ok_and(|own| file.canonicalize().is_ok_and(|it| it == own));
+        if is_own && SharedSettings::of(own.clone()).revised().unwrap_or_default().entry < change.entry {
+            let what = format!(
+                "{} lacks the changes that were made since it was written",
+                file.display()
+            );
+            let fix = "run `quorate config apply` without a file, which applies only your edits";
+            return Err(Failure::unchanged(Exit::Usage, what, fix));
+        }
         if let Some(key) = LOCAL_KEYS
             .into_iter()
             .find(|key| whole.get(*key).is_some_and(|value| Some(value) != own.get(*key)))

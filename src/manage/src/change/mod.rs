@@ -117,6 +117,8 @@ pub struct Change<'a> {
     /// Writable disks may be removed or replaced.
     pub discards: bool,
     pub scope: Scope,
+    /// What is wanted was made from earlier settings.
+    is_outdated: bool,
     /// What to try first if a node cannot run with the new settings.
     pub likely_cause: Option<String>,
 }
@@ -152,6 +154,7 @@ impl<'a> Change<'a> {
             entry: revision,
             discards,
             scope: Scope::ShortForm,
+            is_outdated: false,
             likely_cause: None,
         })
     }
@@ -213,6 +216,10 @@ impl<'a> Change<'a> {
         }
         let proposal = self.proposal(&planned.settings, &planned.cluster, planned.device_config.clone())?;
         self.say(&(show(&changed.changes) + &planned.notes))?;
+        if self.is_outdated && !changed.changes.is_empty() {
+            let what = "the file is outdated: the settings have changed since it was saved";
+            return Err(Failure::unchanged(Exit::Temporary, what, START_AGAIN));
+        }
         if let Some(host) = &self.host {
             Config::with(&host.file, &planned.settings)?;
             let [wanted, before] = [&planned.settings, &self.present].map(Claims::of_shared);

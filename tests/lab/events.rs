@@ -59,7 +59,10 @@ fn warnings(lab: &Lab, host: &str) -> String {
 #[ignore = "make test-all"]
 fn the_death_of_the_witness_of_the_quorum_and_of_all_power_is_told() {
     let Some((mut lab, hook)) = start() else { return };
-    lab.on("b", "quorate wait && quorate notify test");
+    lab.on(
+        "b",
+        "quorate wait && quorate notify test && quorate notify set --backup-within off",
+    );
     lab.wait("the tests", |lab| mails(lab, "this is a test") == 3);
     for host in HOSTS {
         assert_eq!(warnings(&lab, host), "");

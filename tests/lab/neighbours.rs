@@ -97,6 +97,7 @@ fn a_second_machine_adds_no_chores() {
     ["b", "c"]
         .iter()
         .for_each(|host| paste(&lab, host, "quorate join", &said));
+    lab.on("a", "quorate notify set --backup-within off");
     for host in HOSTS {
         wait_until_protected(&lab, host);
         for command in [

@@ -44,6 +44,9 @@ pub struct State {
     pub targets: BTreeMap<Text, TargetState>,
     pub grace_ms: u64,
     pub backup_within_ms: Option<u64>,
+    /// The history has no backup.
+    #[serde(default)]
+    pub lacks_backup: bool,
     /// The conditions that alarm now.
     pub incidents: Vec<Line>,
     /// Hosts that answer, although their recorders do not.

@@ -36,6 +36,7 @@ use quorate_store::etcd::findings::{REPLAY, of_lack, of_survey};
 use quorate_store::{self as store, Finding, Missing, Verdict};
 
 use super::{Exit, Failure};
+pub use events::NOTIFICATIONS;
 
 /// A peer in the same country answers within this time.
 const DIAL_MAX: Duration = Duration::from_secs(2);

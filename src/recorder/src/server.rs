@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use quorate_history::Event;
 use quorate_history::request::{BYTES_MAX, Overview, Request, State, TargetState, Trial};
 use quorate_history::{Line, Message, Occasion, Text};
 use quorate_protocol::log::LogError;
@@ -91,6 +92,10 @@ fn state(shared: &Shared) -> State {
         targets: targets.collect(),
         grace_ms: recorder.settings.grace_ms(),
         backup_within_ms: recorder.settings.backup_within_ms.1,
+        lacks_backup: !recorder
+            .history
+            .records()
+            .any(|it| matches!(it.key.event, Event::Backup { .. })),
         incidents: Line::of(
             recorder
                 .alarms(shared.now())

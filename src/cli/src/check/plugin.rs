@@ -1,6 +1,7 @@
 //! `quorate check --plugin`: one line and an exit code, as the Monitoring Plugins' guidelines define them.
 
 use quorate_history::Text;
+use quorate_manage::check::NOTIFICATIONS;
 use quorate_membership::tolerance::Tolerance;
 use quorate_store::{Finding, Verdict};
 
@@ -19,7 +20,8 @@ pub(super) struct Judged {
 
 impl Judged {
     pub(super) fn of(machine: &str, mut findings: Vec<Finding>, tolerance: Option<&Tolerance>) -> Judged {
-        findings.retain(|it| it.verdict != Verdict::Good);
+        // The monitoring system that asks is told of failures.
+        findings.retain(|it| it.verdict != Verdict::Good && it.about != NOTIFICATIONS);
         if let Some(Tolerance {
             spare_hosts, summary, ..
         }) = tolerance

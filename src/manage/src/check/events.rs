@@ -7,18 +7,28 @@ use quorate_history::request::{Request, State};
 use quorate_recorder::site::Site;
 use quorate_store::{Finding, Verdict};
 
+/// The subject of the finding that the machine has no notification target.
+pub const NOTIFICATIONS: &str = "notifications";
+
 pub(super) fn findings(site: &Site, time_limit: Duration) -> Vec<Finding> {
     let state: State = match crate::events::ask(site, &Request::State, time_limit) {
         Ok(state) => state,
         Err(failure) => return vec![Finding::new("events", failure.what(), Verdict::Look, failure.fix())],
     };
-    let mut findings = vec![Finding::good(
-        "events",
-        match state.targets.len() {
-            0 => "events are recorded, but nobody is notified; see `quorate notify add`",
-            _ => "events are recorded; `quorate notify test` tests the notification targets",
-        },
-    )];
+    let mut findings = vec![match state.targets.len() {
+        0 => {
+            let found = "events are recorded, but nobody is notified of a failure";
+            Finding::new(NOTIFICATIONS, found, Verdict::Look, "run `quorate notify add`")
+        }
+        _ => Finding::good(
+            "events",
+            "events are recorded; `quorate notify test` tests the notification targets",
+        ),
+    }];
+    if state.lacks_backup && state.backup_within_ms != Some(0) {
+        let remedy = "run `quorate backup DIRECTORY` regularly; if the machine needs no backup, run `quorate notify set --backup-within off`";
+        findings.push(Finding::new("backup", "none is recorded", Verdict::Look, remedy));
+    }
     let machine = &site.machine;
     for host in state.unheard {
         let remedy =

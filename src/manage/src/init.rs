@@ -147,6 +147,15 @@ pub fn init(arguments: &NewMachine) -> Result<(), Failure> {
         return Err(InstallError::Exists(directory).into());
     }
     let (peers, witness) = arguments.hosts();
+    let mut names = peers.iter().chain(&witness).map(|it| &it.0).chain([&arguments.name]);
+    if let Some(name) = names.find(|it| it.starts_with('-')) {
+        let what = format!("commands would take the name {name} for an option");
+        return Err(Failure::unchanged(
+            Exit::Usage,
+            what,
+            "begin the name with a letter or a digit",
+        ));
+    }
     let here = this_node(&peers, arguments.this.as_ref())?;
     let (store, secrets) = store_and_secrets(arguments.store.as_deref(), &peers, witness.as_ref())?;
     let (nodes, keys) = new_nodes(&peers)?;

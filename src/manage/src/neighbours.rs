@@ -11,8 +11,9 @@ use nix::ifaddrs::getifaddrs;
 use nix::sys::socket::SockaddrStorage;
 use quorate_guest::settings::spelling::PEER_PORT;
 use quorate_guest::settings::web::PORT as WEB_PORT;
-use quorate_guest::settings::{Cluster, SharedSettings, all_external, routed_prefix};
+use quorate_guest::settings::{Cluster, Config, SharedSettings, all_external, routed_prefix};
 use quorate_recorder::site::Site;
+use quorate_root::tap;
 use quorate_store::etcd::url::{Member, PORT_STEP};
 
 use crate::{Exit, Failure};
@@ -175,7 +176,39 @@ pub(crate) fn check(machine: &str, wanted: &Claims, before: &Claims) -> Result<(
 /// The same for the staged settings in `file`. Their lock keeps further machines out.
 pub(crate) fn check_new(file: &Path) -> Result<(), Failure> {
     let site = Site::load(file)?;
-    check(&site.machine, &Claims::of(&site), &Claims::default())
+    check(&site.machine, &Claims::of(&site), &Claims::default())?;
+    let Some(what) = site.node.as_deref().and_then(taken_name) else {
+        return Ok(());
+    };
+    Err(Failure::unchanged(
+        Exit::Usage,
+        what,
+        "give the machine another name, or remove that first",
+    ))
+}
+
+/// What else has the name of a TAP or of the directory of a new machine. The machine would change it, and `destroy` would delete it.
+fn taken_name(config: &Config) -> Option<String> {
+    let machine = &config.cluster.machine;
+    let others = crate::install::all_settings().into_iter();
+    for other in others.filter_map(|file| Site::load(&file).ok()?.node) {
+        let shared = tap::names(config).find(|name| tap::names(&other).any(|it| it == *name));
+        if let Some(name) = shared.filter(|_| other.cluster.machine != *machine) {
+            return Some(format!("{name} is a TAP of the machine {}", other.cluster.machine));
+        }
+    }
+    if let Some(name) = tap::names(config).find(|name| tap::exists(name) && !tap::is_ours(name)) {
+        return Some(format!("this host has an interface {name} already"));
+    }
+    // A disk may be mounted there, with what an earlier machine of this name has left.
+    let is_foreign =
+        |name: &str| !name.starts_with('.') && name != "lost+found" && !name.starts_with(&format!("{machine}."));
+    let mut inside = config.state_dir.read_dir().ok()?.flatten();
+    let foreign = inside.find(|it| it.path().is_dir() && is_foreign(&it.file_name().to_string_lossy()))?;
+    Some(format!(
+        "{} is in the way of the machine's directory",
+        foreign.path().display()
+    ))
 }
 
 /// Whether this host knows of nothing that uses one of the `wanted` ports, apart from `machine`.

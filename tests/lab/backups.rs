@@ -49,7 +49,7 @@ fn try_backup(lab: &Lab, at_backup: u64) {
         (COPY, FLOATING[0], "an address of the original"),
         (COPY, "10.9.0.100", "is not free"),
         ("door-test", "door", "the name of the original"),
-        ("door-test", "door-up", "has an interface door-up"),
+        ("door-test", "door-up", "door-up is a TAP of the machine door"),
     ] {
         refuses(lab, "b", &copy.replace(from, to), why);
     }
@@ -186,12 +186,22 @@ fn back_up_and_restore(mut lab: Lab, options: impl FnOnce(&Lab) -> String) {
         .try_on("b", "quorate restore /var/backups/quorate/door")
         .unwrap_err();
     assert!(refused.contains("the original still runs"), "{refused}");
+    // As if a firewall hid the nodes.
+    refuses(
+        &lab,
+        "b",
+        "quorate restore /var/backups/quorate/door --force",
+        "10.9.0.50 is not free",
+    );
+    let key = |lab: &Lab| lab.on("b", "cat /etc/quorate/door/secrets/cluster.key");
+    let former_key = key(&lab);
     reboot_guest(&lab);
     lab.survives(FLOATING[0], "tried", |lab, _, _| try_backup(lab, at_backup));
 
     let options = options(&lab);
     lose_and_restore(&lab, &options);
     assert_eq!(boots(), at_backup, "it goes on, and has not booted");
+    assert_ne!(key(&lab), former_key);
     lab.survives(FLOATING[0], "powered off", |lab, _, _| lab.power_off("b"));
     lab.on("a", "quorate log verify");
 }

@@ -1,4 +1,6 @@
-//! The settings in a backup. They name the guest's files and the secrets as `quorate init` does, wherever the original has them.
+//! The settings in a backup. They name the guest's files as `quorate init` does, wherever the original has them.
+//!
+//! Backups are copied elsewhere, so they have no key and no password of the running machine. A restore makes new keys.
 
 pub mod mending;
 
@@ -7,19 +9,18 @@ use std::path::{Path, PathBuf};
 
 use quorate_guest::backup::Backups;
 use quorate_guest::settings::APPROVAL;
-use quorate_guest::settings::{Config, Files, SharedSettings, hash_in};
+use quorate_guest::settings::{Config, Files, SharedSettings, hash_in, read_table};
 use quorate_node::node::snapshot_times_file;
 use quorate_store::etcd::url::Member;
 use toml::{Table, Value};
 
-use crate::install::{self, at};
+use crate::install;
 use crate::node_files::as_node;
 use crate::report::note;
 use crate::{Exit, Failure};
 
 /// The names of a backup's items, and how they begin.
 pub(super) const CLUSTER: &str = "cluster.toml";
-pub(super) const SECRETS: &str = "secrets/";
 pub(super) const GUEST: &str = "guest/";
 pub(super) const SNAPSHOT_TIMES: &str = "snapshot-times";
 pub(super) const WITNESSES: &str = "witnesses.toml";
@@ -45,27 +46,14 @@ pub(crate) fn gather(file: &Path, config: &Config) -> Result<Gathered, Failure> 
     }
     let (cluster_file, own) = (host.cluster_file(), &host.table);
     let (mut cluster, fetched) = (config.shared.on_host(own), config.logged_settings().fetched());
-    let mut texts = vec![(NODE.to_owned(), fs::read(file).map_err(at(file))?)];
+    let mut node = read_table(file)?;
+    node.remove("cluster"); // as a table, it has the store's password
+    let mut texts = vec![(NODE.to_owned(), node.to_string().into_bytes())];
     let times = as_node(config, || fs::read(snapshot_times_file(config)))?;
     texts.extend(times.map(|times| (SNAPSHOT_TIMES.to_owned(), times)));
-    let mut secrets = vec![(None, "key_file", "cluster.key", &config.cluster.key_file)];
-    if let Some(named) = config.cluster.web.as_ref().and_then(|web| web.certificate.as_ref()) {
-        secrets.push((Some("web"), "certificate", "web.crt", &named.chain));
-        secrets.push((Some("web"), "key_file", "web.key", &named.key_file));
-    }
-    for (table, key, name, path) in secrets {
-        let is_own = table.is_none_or(|table| own.get(table).is_some_and(|it| it.get(key).is_some()));
-        let bytes = match is_own || path.parent() == Some(&cluster_file.with_file_name(SECRETS)) {
-            true => fs::read(path),
-            false => as_node(config, || fs::read(path))?,
-        };
-        let name = format!("{SECRETS}{name}");
-        texts.push((name.clone(), bytes.map_err(at(path))?));
-        let table = match table {
-            Some(table) => inner(&mut cluster, table)?,
-            None => &mut cluster,
-        };
-        table.insert(key.to_owned(), name.into());
+    cluster.insert("key_file".to_owned(), "secrets/cluster.key".into());
+    if let Some(Value::Table(web)) = cluster.get_mut("web") {
+        web.retain(|key, _| !["certificate", "key_file"].contains(&key));
     }
     // A restored machine gets another store, so this one's password stays out.
     cluster.remove("store");
@@ -128,17 +116,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_backup_has_the_witness_but_no_key_of_the_store_the_node_or_root() {
+    fn a_backup_has_the_witness_but_no_key() {
         let (_directory, file) = crate::sample::host();
         let Gathered { texts, files, of_root } = gather(&file, &Config::in_force(&file).unwrap()).unwrap();
-        assert!(
-            texts
-                .iter()
-                .map(|it| &it.0)
-                .eq([NODE, "secrets/cluster.key", WITNESSES, CLUSTER])
-        );
-        assert_eq!(texts[2].1, b"[witnesses]\nw = \"192.0.2.3:7100\"\n");
-        assert!(!String::from_utf8_lossy(&texts[3].1).contains("etcd"));
+        assert!(texts.iter().map(|it| &it.0).eq([NODE, WITNESSES, CLUSTER]));
+        assert_eq!(texts[1].1, b"[witnesses]\nw = \"192.0.2.3:7100\"\n");
+        assert!(!String::from_utf8_lossy(&texts[2].1).contains("etcd"));
         assert_eq!(files, [("guest/guest.elf".to_owned(), of_root[0].clone())]);
     }
 }

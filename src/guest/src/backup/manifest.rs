@@ -13,6 +13,8 @@ use super::{BackupError, at, damaged, medium};
 
 const MAGIC: &[u8] = b"QBAK";
 const FORMAT: u8 = 1;
+/// A manifest is read into memory. So many bytes name the chunks of 6 TB.
+const BYTES_MAX: u64 = 1 << 30;
 
 /// A file, or other bytes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,6 +74,7 @@ impl Manifest {
     }
 
     pub(super) fn read(path: &Path) -> Result<Manifest, BackupError> {
+        check_length(path, fs::metadata(path).map_err(at(path))?.len())?;
         let bytes = fs::read(path).map_err(at(path))?;
         let checked = bytes
             .split_last_chunk::<32>()
@@ -88,6 +91,7 @@ impl Manifest {
 
     pub(super) fn write(&self, path: &Path) -> Result<(), BackupError> {
         let bytes = postcard::to_extend(self, [MAGIC, &[FORMAT]].concat()).expect("a vector takes every byte");
+        check_length(path, (bytes.len() + blake3::OUT_LEN) as u64)?;
         let new = path.with_file_name("incoming").join(NEW_MANIFEST);
         medium::confirm(
             &new,
@@ -105,5 +109,12 @@ impl Manifest {
                 .and_then(|mut file| file.read_exact(&mut start))
                 .is_ok()
             && start == MAGIC
+    }
+}
+
+fn check_length(path: &Path, bytes: u64) -> Result<(), BackupError> {
+    match bytes > BYTES_MAX {
+        true => Err(damaged(path, "it exceeds 1 GiB, and a backup can have at most 6 TB")),
+        false => Ok(()),
     }
 }

@@ -36,7 +36,7 @@ impl Backups {
         names.retain(|name| is_generated(name) || Manifest::is_at(&self.file(name)));
         names.sort_unstable();
         let file = self.path.join(ORDER);
-        let order = match fs::read(&file) {
+        let order = match quorate_host::text::read_bytes(&file) {
             Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
             read => read.map_err(at(&file))?,
         };

@@ -10,7 +10,6 @@ use std::path::Path;
 use ipnetwork::IpNetwork;
 use quorate_guest::settings::{Cluster, Mac, all_external, read_table};
 use quorate_node::lan::interfaces;
-use quorate_root::tap;
 use toml::{Table, Value};
 
 use crate::init::network::{address, check_bridge, check_free, tell_of_anycast};
@@ -194,11 +193,24 @@ impl Elsewhere {
             (named, _) => named.to_vec(),
         };
         if after.len() == before.len() && before.iter().all(|it| after.contains(it)) {
+            check_silent(&after, hosts)?;
             tell_of_anycast(&after);
             return Ok(false);
         }
         readdress(settings, original, &after, hosts).map(|()| true)
     }
+}
+
+/// A firewall may hide the original's nodes, but not the floating `addresses` of its guest.
+fn check_silent(addresses: &[IpAddr], hosts: &[IpAddr]) -> Result<(), Failure> {
+    let fix = "if that is the original, run `quorate destroy` on its hosts first; to test the backup, add --name and --external";
+    for interface in interfaces() {
+        for address in addresses.iter().filter(|it| interface.is_near(**it)) {
+            let checked = check_free("the guest's address", *address, &interface, hosts);
+            checked.map_err(|failure| Failure::unchanged(Exit::Temporary, failure.what(), fix))?;
+        }
+    }
+    Ok(())
 }
 
 /// Another copy may be stopped, or be made at this moment. So each name begins at another port.
@@ -320,14 +332,8 @@ pub(super) fn forget_log(settings: &mut Table) {
     tables(settings, "web").for_each(|web| drop(web.remove("node")));
 }
 
-/// Keeps the guest of a copy from starting connections, and its node from the TAPs and files of others.
+/// Keeps the guest of a copy from starting connections, and its node from the files of others.
 pub(super) fn confine(prepared: &Prepared) -> Result<(), Failure> {
-    if let Some(name) = tap::names(&prepared.config).find(|name| tap::exists(name)) {
-        return Err(refusal(
-            format!("this host has an interface {name} already"),
-            "choose another --name",
-        ));
-    }
     let (file, config) = (prepared.node_file(), &prepared.config);
     if config
         .state_dir

@@ -11,7 +11,7 @@ use quorate_protocol::log::signing::{NodeKey, PublicKey};
 use toml::{Table, Value};
 
 use super::{Restore, below, elsewhere};
-use crate::backup::{CLUSTER, NODE, SECRETS, WITNESSES};
+use crate::backup::{CLUSTER, NODE, WITNESSES};
 use crate::install::{NODE_KEY, STATE, Secret, guest_folder};
 use crate::report::note;
 use crate::{Exit, Failure, init};
@@ -71,8 +71,8 @@ pub(super) fn plan(
         cluster = SharedSettings(cluster).with_witnesses(witness.clone()).0;
     }
     let (store, mut secrets) = init::store_and_secrets(store.as_deref(), &nodes, witness.as_ref())?;
-    for (name, item) in below(manifest, SECRETS).filter(|_| !is_copy) {
-        secrets.retain(|(other, _)| other != name);
+    // Backups up to release 0.5.0 have the console's certificate, which their settings name. Their cluster key is not used again.
+    for (name, item) in below(manifest, "secrets/").filter(|it| !is_copy && ["web.crt", "web.key"].contains(&it.0)) {
         secrets.push((name.to_owned(), backups.read(item)?));
     }
     cluster.insert("store".to_owned(), store.into());

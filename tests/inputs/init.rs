@@ -5,7 +5,7 @@ use std::os::unix::fs::MetadataExt;
 use crate::images::description;
 use crate::{PC, SSH_KEY, Site, says};
 
-const INIT: &str =
+pub const INIT: &str =
     "quorate init --no-start --node a=host-a --this a --external 203.0.113.10 --dns 192.0.2.53 --store sqlite:door.db";
 
 pub fn on_new_host(site: &Site, script: &str) -> Result<String, String> {
@@ -128,4 +128,37 @@ fn a_host_may_get_its_address_after_it_has_joined_but_is_not_taken_for_another_n
         let said = join(&site, &init, "b", "192.0.2.3", "");
         assert!(said.contains("the address of c") && said.contains("exit 64"), "{said}");
     }
+}
+
+#[test]
+fn a_name_that_means_something_else_on_the_host_is_refused() {
+    let site = Site::new();
+    let init = |name: &str| format!("{INIT} --image disk.raw --ram 64M -- {name}");
+    let host = "mount -t sysfs none /sys; ip link add lan type veth; mkdir -p lib/quorate/backups/chunks";
+    let door = init("door").replace("113.10", "113.11");
+    for (name, words) in [
+        ("lan", "interface lan"),
+        ("door-up", "door-up|machine door"),
+        ("backups", "backups/chunks"),
+        ("-x", "option"),
+    ] {
+        says(
+            on_new_host(&site, &format!("{host}; {door}; {}", init(name))),
+            words,
+            name,
+        );
+        assert_eq!(site.sh("ls -A etc/quorate"), "door\n");
+    }
+}
+
+#[test]
+fn a_files_name_does_not_control_the_terminal() {
+    let site = Site::new();
+    let name = "$'\\e]0;x\\a\\r.raw'";
+    let printed = site.sh(&format!(
+        "quorate import {name} 2>&1 || cp disk.raw {name}; quorate import {name} 2>&1"
+    ));
+    let printed =
+        printed + &on_new_host(&site, &format!("{INIT} door --image {name} 2>&1; quorate check-config")).unwrap();
+    assert!(!printed.contains(['\x1b', '\x07', '\r']), "{printed:?}");
 }

@@ -4,9 +4,11 @@
 
 mod database;
 mod descriptions;
+mod forwarding;
 mod hosts;
 mod images;
 mod init;
+mod origins;
 mod pc;
 mod programs;
 mod user_data;

@@ -26,6 +26,7 @@ mod numbers;
 mod one_switch;
 mod outages;
 mod package;
+mod privacy;
 mod procedures;
 mod recovery;
 mod returning;

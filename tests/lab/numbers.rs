@@ -34,7 +34,7 @@ const TEXTS: [&str; 9] = [
 ];
 
 /// The first word of each line of a section.
-fn listed<'a>(help: &'a str, heading: &str) -> Vec<&'a str> {
+pub fn listed<'a>(help: &'a str, heading: &str) -> Vec<&'a str> {
     let lines = help.lines().skip_while(|line| *line != heading).skip(1);
     let entries = lines.take_while(|line| line.is_empty() || line.starts_with(' '));
     let entries = entries.filter(|line| line.starts_with("  ") && !line.starts_with("   "));

@@ -147,15 +147,7 @@ pub fn init(arguments: &NewMachine) -> Result<(), Failure> {
         return Err(InstallError::Exists(directory).into());
     }
     let (peers, witness) = arguments.hosts();
-    let mut names = peers.iter().chain(&witness).map(|it| &it.0).chain([&arguments.name]);
-    if let Some(name) = names.find(|it| it.starts_with('-')) {
-        let what = format!("commands would take the name {name} for an option");
-        return Err(Failure::unchanged(
-            Exit::Usage,
-            what,
-            "begin the name with a letter or a digit",
-        ));
-    }
+    refuse_options(peers.iter().chain(&witness).map(|it| &it.0).chain([&arguments.name]))?;
     let here = this_node(&peers, arguments.this.as_ref())?;
     let (store, secrets) = store_and_secrets(arguments.store.as_deref(), &peers, witness.as_ref())?;
     let (nodes, keys) = new_nodes(&peers)?;
@@ -210,6 +202,19 @@ pub fn init(arguments: &NewMachine) -> Result<(), Failure> {
     network::tell_of_anycast(&arguments.network.external);
     let file = begin(prepared, (arguments.command.clone(), told), &arguments.start)?;
     arguments.ssh.as_ref().map_or(Ok(()), |ssh| ssh.complete(&file))
+}
+
+/// Refuses new `names` that look like options.
+fn refuse_options<'a>(mut names: impl Iterator<Item = &'a String>) -> Result<(), Failure> {
+    let Some(name) = names.find(|it| it.starts_with('-')) else {
+        return Ok(());
+    };
+    let what = format!("commands would take the name {name} for an option");
+    Err(Failure::unchanged(
+        Exit::Usage,
+        what,
+        "begin the name with a letter or a digit",
+    ))
 }
 
 /// Makes the tables, and puts the guest's files into the database for the other hosts.

@@ -12,7 +12,7 @@ use quorate_host::failure::{Exit, Failure};
 
 use crate::routes::{self, ToGuest};
 use crate::ways::is_quotable;
-use crate::{nft, tap};
+use crate::{nft, sysctl};
 
 const TABLE: &str = "quorate_forwarding";
 const OFF: &str = "0";
@@ -71,8 +71,8 @@ impl Family {
     /// The kernel passes the value on to each interface, so those of others are put back.
     fn set(self, value: &str) -> Result<(), Failure> {
         let routed = self.routed();
-        tap::write(&self.sysctl("all"), value)?;
-        routed.iter().try_for_each(|name| tap::write(&self.sysctl(name), "1"))
+        sysctl::write(self.sysctl("all"), value)?;
+        routed.iter().try_for_each(|name| sysctl::write(self.sysctl(name), "1"))
     }
 }
 

@@ -12,6 +12,7 @@ mod keeper;
 mod nft;
 pub mod routes;
 mod service;
+mod sysctl;
 pub mod tap;
 mod ways;
 

@@ -20,7 +20,7 @@ use quorate_node::lan::{self, Floating};
 
 use crate::forwarding::{self, Family};
 use crate::routes::table;
-use crate::{bridged, bypass};
+use crate::{bridged, bypass, sysctl};
 
 /// Place of the providers' rules: before the main table's, which is 32766, and after those that lead to a guest of this host.
 const PROVIDERS: &str = "pref 7100";
@@ -159,14 +159,14 @@ pub(crate) fn join_bridge(tap: &Tap) -> Result<(), Failure> {
 pub(crate) fn step_aside(config: &Config, floating: &Floating) {
     let tap = &config.taps[floating.nic].name;
     // rp_filter then sees the marks of the bypass. The interface may be gone.
-    let _ = write(
-        &format!("/proc/sys/net/ipv4/conf/{}/src_valid_mark", floating.interface.name),
+    let _ = sysctl::write(
+        format!("/proc/sys/net/ipv4/conf/{}/src_valid_mark", floating.interface.name),
         "1",
     );
     for family in ["ipv4", "ipv6"] {
         // The host may have no IPv6, or no TAP yet.
-        let _ = write(
-            &format!("/proc/sys/net/{family}/conf/{tap}/ignore_routes_with_linkdown"),
+        let _ = sysctl::write(
+            format!("/proc/sys/net/{family}/conf/{tap}/ignore_routes_with_linkdown"),
             "1",
         );
     }
@@ -212,7 +212,7 @@ fn forward_ipv6() -> Result<(), Failure> {
 fn start(tap: &str) -> Result<(), Failure> {
     // Nobody else is on the link: a second of looking for somebody with its address would hold up the first packets.
     for (key, value) in [("disable_ipv6", "0"), ("accept_dad", "0")] {
-        let _ = write(&format!("/proc/sys/net/ipv6/conf/{tap}/{key}"), value); // a host without IPv6
+        let _ = sysctl::write(format!("/proc/sys/net/ipv6/conf/{tap}/{key}"), value); // a host without IPv6
     }
     ip(&format!("link set dev {tap} up"))
 }
@@ -296,12 +296,6 @@ fn make_room_for_neighbours() {
         // Only a host has these, not a container.
         let _ = std::fs::write(format!("/proc/sys/net/ipv6/neigh/default/{limit}"), entries);
     }
-}
-
-pub(crate) fn write(file: &(impl AsRef<Path> + ?Sized), value: &str) -> Result<(), Failure> {
-    let file = file.as_ref();
-    let fix = "run it as root: the host must forward packets to the guest";
-    std::fs::write(file, value).map_err(|error| Failure::io(&error, format!("{}: {error}", file.display()), fix))
 }
 
 /// Whether ip(8) prints anything for these words.

@@ -164,6 +164,8 @@ fn cargo_install_from_git_runs_the_demo_after_the_checkout_is_gone() {
     }
     let repository = format!("file://{}", harness::source("").display());
     let mut install = Command::new(env!("CARGO"));
+    // This cargo has not come through rustup, which would take the compiler that a dependency's own toolchain file names.
+    install.env("RUSTC", Path::new(env!("CARGO")).with_file_name("rustc"));
     install.args(["install", "--locked", "--git", &repository, "quorate"]);
     install.args(["--bin", "quorate", "--example", "intruder"]);
     // What it carries depends neither on the profile nor on the boards.
